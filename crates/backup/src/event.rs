@@ -42,6 +42,8 @@ pub enum Event {
     FilesImported { archive: String, paths: &'static [&'static str] },
     /// An included path does not exist, and the backup is created without it.
     IncludeMissing(PathBuf),
+    /// An included link is stored without its target, which is unreadable or too large.
+    LinkNotFollowed(PathBuf),
     /// The log of a stopped member was applied.
     Replayed(Box<StateReport>),
     /// The release command has run. It runs before and after each volume snapshot.

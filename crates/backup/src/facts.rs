@@ -1,6 +1,12 @@
 //! What the manifest says of a snapshot, read from the snapshot itself.
 
-use crate::{error::BackupError, hashkv, identity::find_kubernetes_uid, objects::visit_live};
+use crate::{
+    error::BackupError,
+    hashkv,
+    identity::find_kubernetes_uid,
+    include::{SampledValues, Sampler},
+    objects::visit_live,
+};
 use codec::ContentDigest;
 use etcd_live::{Candidate, Flaw, LAG_ENTRIES_MAX, Why};
 use etcd_schema::{ClusterId, MemberId};
@@ -21,6 +27,8 @@ pub struct Facts {
     pub content: ContentDigest,
     /// Which proofs were made.
     pub verification: Verification,
+    /// A few of the values that are encrypted at rest.
+    pub(crate) samples: SampledValues,
 }
 
 /// What a running cluster tells of itself, beyond its snapshot.
@@ -40,29 +48,31 @@ pub(crate) fn gather_facts(
     at: Timestamp,
 ) -> Result<(Facts, etcd_schema::HashKv), BackupError> {
     let hash_kv = snapshot.hash_kv(None)?;
-    let etcd = etcd_of(snapshot, &hash_kv)?;
+    let (etcd, samples) = etcd_of(snapshot, &hash_kv)?;
     let verification = Verification { at, digest: true, tree: true, hash_kv: false };
-    Ok((Facts { source, etcd, content, verification }, hash_kv))
+    Ok((Facts { source, etcd, content, verification, samples }, hash_kv))
 }
 
 /// What the snapshot alone tells.
 pub(crate) fn etcd_of(
     snapshot: &Snapshot<Verified>,
     hash_kv: &etcd_schema::HashKv,
-) -> Result<Etcd, SnapshotError> {
+) -> Result<(Etcd, SampledValues), SnapshotError> {
     let survey = snapshot.survey();
     let (mut live_keys, mut counts) = (0, KeyCounts::default());
     let mut kubernetes_uid = None;
+    let mut sampler = Sampler::default();
     visit_live(snapshot, |kv| {
         if kubernetes_uid.is_none() {
             kubernetes_uid = find_kubernetes_uid(kv.key, kv.value);
         }
         live_keys += 1;
         counts.add(kv.value);
+        sampler.add(kv);
     })?;
     let needed =
         |(KeyName { provider, name, key_id }, values)| NeededKey { provider, name, key_id, values };
-    Ok(Etcd {
+    let etcd = Etcd {
         version: version_of(survey),
         cluster_id: None,
         kubernetes_uid,
@@ -75,7 +85,8 @@ pub(crate) fn etcd_of(
         members: survey.members.iter().map(describe_member).collect(),
         doubt: None,
         encryption_keys: Some(counts.into_counts().map(needed).collect()),
-    })
+    };
+    Ok((etcd, sampler.finish()))
 }
 
 /// etcd 3.6 writes the version of its storage, all write that of the cluster: the lowest of its members.

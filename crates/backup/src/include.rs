@@ -3,7 +3,7 @@
 //! ```text
 //!   etc/kubernetes/pki/            each path as it was given, without the `/` in front
 //!   etc/kubernetes/pki/ca.crt      mode, owner and group as numbers, time of change
-//!   etc/kubernetes/pki/x -> y      links as links
+//!   etc/kubernetes/pki/x -> y      links as links, and their targets too
 //! ```
 //!
 //! * The directories above each path are stored with their mode and owner, but not their contents.
@@ -13,24 +13,27 @@
 //! * [`unpack_files()`] puts files below one folder and nowhere else, and overwrites nothing.
 
 mod control_plane;
+mod key_check;
 mod keyring;
+mod select;
 mod unpack;
 
 pub use control_plane::{KUBERNETES_FILES, discover_files, with_api_server_files};
+pub(crate) use key_check::{SampledValues, Sampler};
 pub use keyring::{
     EncryptionFile, IncludedKeys, find_included_file, find_included_keys, read_included_keys,
     scan_for_keys,
 };
+pub use select::FileSelection;
 pub use unpack::{UnpackError, UnpackedFiles, check_absent_or_empty, unpack_files};
 
 use advice::{Advice, advise};
+use select::{Entry, Role};
 use sha2::{Digest, Sha256};
 use std::{
-    collections::BTreeSet,
-    ffi::OsString,
-    fs::{self, File, Metadata},
+    fs::{File, Metadata},
     io::{self, Read, Write},
-    os::unix::fs::{FileTypeExt, MetadataExt, OpenOptionsExt},
+    os::unix::fs::{MetadataExt, OpenOptionsExt},
     path::{Component, Path, PathBuf},
 };
 use tar::{Builder, EntryType, Header};
@@ -96,15 +99,16 @@ impl IncludeError {
     }
 }
 
-/// Writes `paths`, and all that is in them, to `output` as a tar.
-pub fn pack_files(paths: &[PathBuf], output: impl Write) -> Result<(), IncludeError> {
-    let (packed, parents) = (BTreeSet::new(), BTreeSet::new());
-    let mut packing = TarPacker { tar: Builder::new(output), packed, parents };
-    for path in paths {
-        packing.add_parents(path)?;
-        packing.add(path, 0)?;
+/// Writes `paths`, and all that is in them, to `output` as a tar. Returns the links that are stored
+/// without their targets.
+pub fn pack_files(paths: &[PathBuf], output: impl Write) -> Result<Vec<PathBuf>, IncludeError> {
+    let FileSelection { entries, unfollowed_links } = FileSelection::new(paths)?;
+    let mut tar = Builder::new(output);
+    for entry in entries.iter().filter(|entry| !entry.name.as_os_str().is_empty()) {
+        append_entry(&mut tar, entry)?;
     }
-    packing.tar.into_inner().and_then(|mut output| output.flush()).map_err(IncludeError::Write)
+    tar.into_inner().and_then(|mut output| output.flush()).map_err(IncludeError::Write)?;
+    Ok(unfollowed_links)
 }
 
 /// The present state of some included paths.
@@ -144,106 +148,55 @@ impl<R: Read> Read for HashingReader<R> {
     }
 }
 
-struct TarPacker<W: Write> {
-    tar: Builder<W>,
-    /// Names that are in it: a folder may be given, and what is in it too.
-    packed: BTreeSet<PathBuf>,
-    /// Names of directories that are in it without their contents.
-    parents: BTreeSet<PathBuf>,
+fn append_entry<W: Write>(tar: &mut Builder<W>, entry: &Entry) -> Result<(), IncludeError> {
+    let Entry { name, path, found, role } = entry;
+    let appended = match role {
+        Role::File => return append_file(tar, path, name),
+        Role::Link(target) => {
+            tar.append_link(&mut build_header(found, EntryType::Symlink), name, target)
+        }
+        Role::Directory | Role::Parent(_) => {
+            let mut header = build_header(found, EntryType::Directory);
+            if let Role::Parent(mtime) = role {
+                header.set_mtime(u64::try_from(*mtime).unwrap_or(0));
+            }
+            tar.append_data(&mut header, name, io::empty())
+        }
+    };
+    appended.map_err(IncludeError::Write)
 }
 
-impl<W: Write> TarPacker<W> {
-    /// Records the mode and owner of the directories above `path`. On a new machine, a service that
-    /// does not run as root could not reach its restored files otherwise.
-    fn add_parents(&mut self, path: &Path) -> Result<(), IncludeError> {
-        let name = name_of(path)?;
-        let own = fs::symlink_metadata(path).map_err(read_error(path))?;
-        let root = Path::new(if path.is_absolute() { "/" } else { "." });
-        let parents = name.ancestors().skip(1).filter(|parent| !parent.as_os_str().is_empty());
-        for parent in parents.collect::<Vec<_>>().into_iter().rev() {
-            if self.packed.contains(parent) || !self.parents.insert(parent.to_owned()) {
-                continue;
-            }
-            let found = fs::metadata(root.join(parent)).map_err(read_error(path))?;
-            let mut header = build_header(&found, EntryType::Directory);
-            // The directory's own time changes with files that are not included.
-            header.set_mtime(u64::try_from(own.mtime()).unwrap_or(0));
-            self.tar.append_data(&mut header, parent, io::empty()).map_err(IncludeError::Write)?;
-        }
-        Ok(())
-    }
+fn open_file(path: &Path) -> Result<File, IncludeError> {
+    let mut options = File::options();
+    // What was a file a moment ago may be a link or a pipe now.
+    let flags = rustix::fs::OFlags::NOFOLLOW | rustix::fs::OFlags::NONBLOCK;
+    options.read(true).custom_flags(flags.bits().cast_signed());
+    options.open(path).map_err(read_error(path))
+}
 
-    fn add(&mut self, path: &Path, depth: usize) -> Result<(), IncludeError> {
-        if depth > DEPTH_MAX {
-            return Err(IncludeError::TooDeep { path: path.to_owned() });
-        }
-        let name = name_of(path)?;
-        if !self.packed.insert(name.clone()) {
-            return Ok(());
-        }
-        let found = fs::symlink_metadata(path).map_err(read_error(path))?;
-        let kind = found.file_type();
-        if kind.is_dir() {
-            self.add_folder(path, &name, &found, depth)
-        } else if kind.is_symlink() {
-            let target = fs::read_link(path).map_err(read_error(path))?;
-            let mut header = build_header(&found, EntryType::Symlink);
-            self.tar.append_link(&mut header, name, target).map_err(IncludeError::Write)
-        } else if kind.is_file() {
-            self.add_file(path, &name)
-        } else {
-            let kind = match kind {
-                kind if kind.is_socket() => "a socket",
-                kind if kind.is_fifo() => "a pipe",
-                _ => "a device",
-            };
-            Err(IncludeError::Kind { path: path.to_owned(), kind })
-        }
+fn append_file<W: Write>(
+    tar: &mut Builder<W>,
+    path: &Path,
+    name: &Path,
+) -> Result<(), IncludeError> {
+    let file = open_file(path)?;
+    let before = file.metadata().map_err(read_error(path))?;
+    let changed = || IncludeError::Changed { path: path.to_owned() };
+    if !before.is_file() {
+        return Err(changed());
     }
-
-    fn add_folder(
-        &mut self,
-        path: &Path,
-        name: &Path,
-        found: &Metadata,
-        depth: usize,
-    ) -> Result<(), IncludeError> {
-        let mut header = build_header(found, EntryType::Directory);
-        if !name.as_os_str().is_empty() {
-            self.tar.append_data(&mut header, name, io::empty()).map_err(IncludeError::Write)?;
-        }
-        let entries = fs::read_dir(path).map_err(read_error(path))?;
-        let names: Result<Vec<OsString>, _> =
-            entries.map(|entry| entry.map(|entry| entry.file_name())).collect();
-        let mut names = names.map_err(read_error(path))?;
-        names.sort();
-        names.iter().try_for_each(|name| self.add(&path.join(name), depth + 1))
+    let mut header = build_header(&before, EntryType::Regular);
+    header.set_size(before.len());
+    let mut content = ExactReader { file: &file, left: before.len(), failed: None };
+    let appended = tar.append_data(&mut header, name, &mut content);
+    if let Some(error) = content.failed {
+        let short = error.kind() == io::ErrorKind::UnexpectedEof;
+        return Err(if short { changed() } else { read_error(path)(error) });
     }
-
-    fn add_file(&mut self, path: &Path, name: &Path) -> Result<(), IncludeError> {
-        let mut options = File::options();
-        // What was a file a moment ago may be a link or a pipe now.
-        let flags = rustix::fs::OFlags::NOFOLLOW | rustix::fs::OFlags::NONBLOCK;
-        options.read(true).custom_flags(flags.bits().cast_signed());
-        let file = options.open(path).map_err(read_error(path))?;
-        let before = file.metadata().map_err(read_error(path))?;
-        let changed = || IncludeError::Changed { path: path.to_owned() };
-        if !before.is_file() {
-            return Err(changed());
-        }
-        let mut header = build_header(&before, EntryType::Regular);
-        header.set_size(before.len());
-        let mut content = ExactReader { file: &file, left: before.len(), failed: None };
-        let appended = self.tar.append_data(&mut header, name, &mut content);
-        if let Some(error) = content.failed {
-            let short = error.kind() == io::ErrorKind::UnexpectedEof;
-            return Err(if short { changed() } else { read_error(path)(error) });
-        }
-        appended.map_err(IncludeError::Write)?;
-        let after = file.metadata().map_err(read_error(path))?;
-        let stamp = |found: &Metadata| (found.len(), found.mtime(), found.mtime_nsec());
-        if stamp(&before) == stamp(&after) { Ok(()) } else { Err(changed()) }
-    }
+    appended.map_err(IncludeError::Write)?;
+    let after = file.metadata().map_err(read_error(path))?;
+    let stamp = |found: &Metadata| (found.len(), found.mtime(), found.mtime_nsec());
+    if stamp(&before) == stamp(&after) { Ok(()) } else { Err(changed()) }
 }
 
 fn read_error(path: &Path) -> impl Fn(io::Error) -> IncludeError {

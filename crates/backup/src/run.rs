@@ -72,6 +72,9 @@ use way::TargetRun;
 /// How long what is under way may take to clean up when it is interrupted.
 const CLEANUP: Duration = Duration::from_secs(10);
 
+/// Bounds the size of a manifest.
+const UNFOLLOWED_LINKS_MAX: usize = 100;
+
 /// What is to be done.
 #[derive(Debug)]
 pub struct Job {
@@ -414,9 +417,7 @@ impl RunningBackup<'_> {
             return Err(IncludeError::Plain { repository: target.name.clone() }.into());
         }
         let (missing, paths): (Vec<_>, Vec<_>) = paths.into_iter().partition(|path| {
-            let found = path.symlink_metadata();
-            self.job.options.is_include_configured
-                && found.is_err_and(|error| error.kind() == std::io::ErrorKind::NotFound)
+            self.job.options.is_include_configured && matches!(path.try_exists(), Ok(false))
         });
         missing.into_iter().for_each(|path| self.watcher.tell(Event::IncludeMissing(path)));
         if paths.is_empty() {
@@ -427,13 +428,17 @@ impl RunningBackup<'_> {
             file.map_err(|source| SpoolError::Create { dir: spool_dir.clone(), source })?;
         let packing = paths.clone();
         let packed = tokio::task::spawn_blocking(move || {
-            include::pack_files(&packing, std::io::BufWriter::new(&file))?;
+            let links = include::pack_files(&packing, std::io::BufWriter::new(&file))?;
             file.rewind().map_err(IncludeError::Write)?;
-            Ok::<_, IncludeError>(file)
+            Ok::<_, IncludeError>((file, links))
         });
-        let file = packed.await.expect("packing does not panic")?;
-        let paths = paths.iter().map(|path| path.display().to_string()).collect();
-        Ok(Some(PackedFiles { file, paths }))
+        let (file, links) = packed.await.expect("packing does not panic")?;
+        for link in links.iter().filter(|link| !matches!(link.try_exists(), Ok(false))) {
+            self.watcher.tell(Event::LinkNotFollowed(link.clone()));
+        }
+        let to_text = |path: &PathBuf| path.display().to_string();
+        let unfollowed_links = links.iter().take(UNFOLLOWED_LINKS_MAX).map(to_text).collect();
+        Ok(Some(PackedFiles { file, paths: paths.iter().map(to_text).collect(), unfollowed_links }))
     }
 
     fn report(&self, facts: Option<Facts>, results: Vec<Option<TargetResult>>) -> BackupReport {

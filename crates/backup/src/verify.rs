@@ -203,7 +203,7 @@ fn prove(path: &str, file: &File, said: &Etcd) -> Result<VerifiedDb, SnapshotErr
         .and_then(|snapshot| snapshot.verify(DigestRule::Required, &mut on_finding))
         .and_then(|snapshot| {
             let hash_kv = snapshot.hash_kv(None)?;
-            Ok((facts::etcd_of(&snapshot, &hash_kv)?, snapshot))
+            Ok((facts::etcd_of(&snapshot, &hash_kv)?.0, snapshot))
         });
     match proved {
         Ok((found, snapshot)) => {

@@ -34,6 +34,7 @@ pub(crate) mod rollback;
 mod shared_name;
 mod window;
 
+pub use files::{FoundFiles, find_host_address};
 pub use find::{FindError, FoundBackup, Target, UnfitReason};
 pub use order::{FallenRevision, Timeline};
 pub use rollback::is_bump;

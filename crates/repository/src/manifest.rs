@@ -23,6 +23,7 @@ use crate::{
 use codec::{ContentDigest, Encoding, ExpectedObject, FRAME_BYTES};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
+use std::net::IpAddr;
 use units::Revision;
 
 /// The format that this version writes, and the newest that it reads.
@@ -409,9 +410,18 @@ pub struct IncludedFiles {
     /// Whether a config file selected them, so that each host is expected to store its own.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub per_host: bool,
+    /// The address from which that host reaches the members. It tells hosts with one name apart.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub host_address: Option<IpAddr>,
+    /// Symbolic links that are stored without their targets.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unfollowed_links: Vec<String>,
     /// The Kubernetes encryption keys in them, as `provider:name`. `None` if that was not recorded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encryption_keys: Option<Vec<String>>,
+    /// Those of the keys that did not decrypt the snapshot's values under their name.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub wrong_keys: Vec<String>,
 }
 
 /// How objects were compressed.

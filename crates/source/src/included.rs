@@ -6,7 +6,7 @@ use backup::{
     include::{UnpackedFiles, read_included_keys},
 };
 use history::HistoryAccess;
-use repository::{BackupId, Manifest, RepositoryError, lease::this_host, listing::State};
+use repository::{BackupId, Manifest, RepositoryError, lease::this_host};
 use std::path::Path;
 
 /// The backup whose included files apply to a point. It may have none.
@@ -31,27 +31,22 @@ impl FilesOfPoint {
             Ok(Self { manifest: manifest.clone(), access: access.clone(), note })
         };
         let host = this_host();
-        if !are_wanted || base.include.is_some() && base.files_host().is_none_or(|it| it == host) {
+        if !are_wanted || base.has_files_for(&host) {
             return of(base, None);
         }
-        let with_files = list_with_files(access).await?;
-        if let Some(other) = choose_of_host(&with_files, base, &host) {
-            let owner = other.files_host().unwrap_or_default();
-            let mut note = format!(
-                "the included files are those of backup {}, stored by host {owner:?}",
-                other.id
-            );
-            if owner != host {
-                note += &format!("; no backup has the current files of this host, {host:?}");
+        let listing = access.repository.backups(&access.cluster).await?;
+        if let Some(other) = listing.find_files(base, &host).map(|found| found.extracted) {
+            let mut note = format!("the included files are those of backup {}", other.id);
+            if let Some(owner) = other.files_host() {
+                let at = other.files_address().map(|address| format!(" at {address}"));
+                note += &format!(", stored by host {owner:?}{}", at.unwrap_or_default());
+                if !other.has_files_of(&host) {
+                    note += &format!("; no backup has the current files of this host, {host:?}");
+                }
             }
             return of(other, Some(note));
         }
-        // A base that was built from history has no files, so those of its predecessor apply.
-        let predecessor = with_files.iter().find(|other| other.started <= base.started);
-        if let Some(other) = predecessor.filter(|_| base.is_history_base()) {
-            return of(other, Some(format!("the included files are those of backup {}", other.id)));
-        }
-        let note = match with_files.first().map(|other| other.id) {
+        let note = match listing.list_with_files().first().map(|other| other.id) {
             Some(id) => format!(
                 "this backup includes no files; the latest backup that does is {id}: {}",
                 advise(id)
@@ -63,9 +58,10 @@ impl FilesOfPoint {
 
     /// Returns the files of the next backup that has any.
     pub async fn find_next(&self) -> Result<Option<Self>, RepositoryError> {
-        let later = list_with_files(&self.access).await?.into_iter();
-        let next =
-            later.filter(|other| other.started > self.manifest.started).min_by_key(|it| it.started);
+        let listing = self.access.repository.backups(&self.access.cluster).await?;
+        let later = listing.list_with_files().into_iter();
+        let later = later.filter(|other| other.started > self.manifest.started);
+        let next = later.min_by_key(|it| it.started).cloned();
         Ok(next.map(|manifest| Self { manifest, access: self.access.clone(), note: None }))
     }
 
@@ -82,33 +78,4 @@ impl FilesOfPoint {
         read_included_keys(repository.store(), &self.manifest, identities).await?;
         Ok(())
     }
-}
-
-/// Chooses among the files that hosts have stored: this host's, unless they lack a Kubernetes
-/// encryption key that those of the point have.
-fn choose_of_host<'m>(all: &'m [Manifest], base: &'m Manifest, host: &str) -> Option<&'m Manifest> {
-    let keys = |backup: &'m Manifest| {
-        backup.include.iter().flat_map(|include| include.encryption_keys.iter().flatten())
-    };
-    // The last one up to the base, and then the later ones in order.
-    let nearest = |is_meant: &dyn Fn(&Manifest) -> bool| {
-        let meant = all.iter().filter(|it| is_meant(it));
-        let (earlier, later): (Vec<_>, Vec<_>) = meant.partition(|it| it.started <= base.started);
-        let last = earlier.into_iter().max_by_key(|it| it.started);
-        Vec::from_iter(last.into_iter().chain(later.into_iter().rev()))
-    };
-    let of_point = match base.include {
-        Some(_) => base,
-        None => *nearest(&|it| it.files_host().is_some()).first()?,
-    };
-    let own = nearest(&|it| it.files_host() == Some(host));
-    let has_keys = |own: &&'m Manifest| keys(of_point).all(|key| keys(own).any(|it| it == key));
-    Some(own.into_iter().find(has_keys).unwrap_or(of_point))
-}
-
-/// Lists the usable backups that include files, the latest first.
-async fn list_with_files(access: &HistoryAccess) -> Result<Vec<Manifest>, RepositoryError> {
-    let backups = access.repository.backups(&access.cluster).await?.backups.into_iter();
-    let usable = backups.filter(|backup| backup.state == State::Whole && !backup.is_damaged);
-    Ok(usable.map(|backup| backup.manifest).filter(|it| it.include.is_some()).collect())
 }

@@ -4,34 +4,27 @@ use crate::{Evidence, Expectations, Finding, FindingKind};
 use advice::advise;
 use repository::{
     Manifest,
-    listing::{ListedBackup, Listing},
+    listing::{FoundFiles, ListedBackup, Listing},
     manifest::NeededKey,
 };
 use std::{
-    cmp::Reverse,
     collections::BTreeSet,
     path::{Path, PathBuf},
 };
 
-/// The backup whose files stand for this host's: its own latest one, or else any host's.
-/// A history base without files stands for its predecessor's, as in a restore.
+/// The backup whose files stand for this host's: normally the one that a restore would extract.
 pub(crate) fn find_own<'l>(
     listing: &'l Listing,
-    last: &ListedBackup,
+    last: &'l ListedBackup,
     expected: &Expectations,
 ) -> Option<&'l Manifest> {
-    let usable =
-        listing.backups.iter().filter(|it| it.id() == last.id() || it.unfit_reason().is_none());
-    let mut backups: Vec<_> = usable.map(|backup| &backup.manifest).collect();
-    backups.retain(|it| {
-        it.finished <= last.manifest.finished && (it.include.is_some() || !it.is_history_base())
-    });
-    backups.sort_by_key(|it| Reverse(it.finished));
-    if expected.host.is_some()
-        && backups.iter().any(|it| it.files_host() == expected.host.as_deref())
-    {
-        backups.retain(|it| it.host == expected.host);
+    let last = &last.manifest;
+    // A restore would use earlier files, but this host has stopped storing any.
+    if last.include.is_none() && !last.is_history_base() && last.host == expected.host {
+        return None;
     }
+    let found = listing.find_files(last, expected.host.as_deref().unwrap_or_default())?;
+    let own = found.without_keys.unwrap_or(found.extracted);
     // Another config file shows in a path that this one neither lists nor discovers.
     let is_of_other_config = |backup: &Manifest| {
         let mut stored = backup.include.iter().flat_map(|include| &include.paths);
@@ -39,7 +32,13 @@ pub(crate) fn find_own<'l>(
             && stored.any(|path| expected.include.iter().all(|own| own != Path::new(path)))
             && !list_missing(Some(backup), &expected.include).is_empty()
     };
-    backups.iter().find(|it| !is_of_other_config(it)).or(backups.first()).copied()
+    if !is_of_other_config(own) {
+        return Some(own);
+    }
+    let of_this_config = listing.list_with_files().into_iter().filter(|it| {
+        it.host == own.host && it.files_address() == own.files_address() && !is_of_other_config(it)
+    });
+    Some(of_this_config.max_by_key(|it| it.finished).unwrap_or(own))
 }
 
 pub(crate) fn list_missing<'p>(
@@ -94,6 +93,26 @@ impl<'l> StoredKeys<'l> {
 }
 
 impl Evidence {
+    /// Reports it if a restore on this host would extract other files than `own`.
+    pub(crate) fn check_extracted(&mut self, found: FoundFiles<'_>, own: &Manifest) {
+        let (other, own) = (found.extracted.id, own.id);
+        if found.without_keys.is_some() {
+            self.findings.push(Finding::problem(
+                FindingKind::EncryptionKeyMissing,
+                format!(
+                    "this host's files lack a Kubernetes encryption key that backup {other} has, so a restore would extract another host's files"
+                ),
+                advise!(
+                    "include the same encryption configuration on all hosts, and run `lifeboat backup`"
+                ),
+            ));
+        } else if other != own {
+            self.notes.push(format!(
+                "the last backup has other paths than `include`; to extract those, restore backup {own}"
+            ));
+        }
+    }
+
     /// Compares the keys that the last backup's values need with those in the included files.
     pub(crate) fn check_secret_keys(
         &mut self,
@@ -112,8 +131,16 @@ impl Evidence {
             self.notes
                 .push(format!("a recovery depends on the KMS keys of {}", describe(&external)));
         }
+        // Another host's earlier backup says nothing about the values of today.
+        let latest = listing.list_with_files().into_iter().max_by_key(|it| it.finished);
+        let own = expected.host.as_deref().and_then(|host| listing.find_files(last, host));
+        let tried = latest.into_iter().chain(own.map(|found| found.extracted));
+        let wrong: Vec<&String> =
+            tried.flat_map(|it| &it.include).flat_map(|it| &it.wrong_keys).collect();
+        let name_of = |key: &NeededKey| format!("{}:{}", key.provider, key.name);
+        let is_wrong = |key: &&NeededKey| wrong.contains(&&name_of(key));
         let is_missing =
-            |key: &&NeededKey| !stored.names.contains(&*format!("{}:{}", key.provider, key.name));
+            |key: &&NeededKey| !stored.names.contains(name_of(key).as_str()) || is_wrong(key);
         let missing: Vec<_> = local.into_iter().filter(is_missing).collect();
         if missing.is_empty() {
             return;
@@ -122,11 +149,15 @@ impl Evidence {
         if expected.keys_kept_elsewhere {
             return self.notes.push(format!("a recovery depends on the Kubernetes encryption keys that are kept outside the backups: {keys}"));
         }
-        if !stored.is_known {
+        let is_replaced = missing.iter().any(is_wrong);
+        if !stored.is_known && !is_replaced {
             return self.notes.push(format!("not checked until the next backup: whether the included files have the Kubernetes encryption keys {keys}"));
         }
-        let message =
-            format!("values are encrypted at rest with keys that the included files lack: {keys}");
+        let reason =
+            if is_replaced { "; a key there has the same name, but another secret" } else { "" };
+        let message = format!(
+            "values are encrypted at rest with keys that the included files lack: {keys}{reason}"
+        );
         // Only a config file can declare that the key is elsewhere.
         let is_expected = stored.has_files && expected.host.is_some();
         let report = if is_expected { Finding::problem } else { Finding::warning };

@@ -8,11 +8,14 @@ use crate::{
     keys,
 };
 use advice::advise;
-use backup::include::{FilesState, discover_files};
+use backup::include::{FileSelection, FilesState, discover_files};
 use codec::SealError;
 use etcd_live::one_line;
 use jiff::{SignedDuration, Timestamp};
-use repository::listing::{ListedBackup, Listing};
+use repository::{
+    listing::{ListedBackup, Listing},
+    manifest::IncludedFiles,
+};
 use settings::{ClusterSettings, RepositorySettings};
 use std::{
     collections::BTreeMap,
@@ -87,14 +90,24 @@ impl Evidence {
         let own = files::find_own(listing, last, expected);
         let paths = list_host_paths(&expected.include, expected.discovers_files);
         let missing = files::list_missing(own, &paths);
-        let is_this_hosts = own.is_some_and(|own| own.files_host() == expected.host.as_deref());
+        let host = expected.host.as_deref().unwrap_or_default();
+        let is_this_hosts = own.is_some_and(|own| own.has_files_of(host));
         let is_old = own.is_some_and(|own| {
             last.manifest.finished.duration_since(own.finished) > FILES_RENEWED_AFTER
                 || keys::needs_other_key(own, &expected.recipients)
         });
         self.lacks_host_files =
             !paths.is_empty() && (!missing.is_empty() || !is_this_hosts || is_old);
-        if !expected.discovers_files || self.has(FindingKind::IncludeMissing) {
+        let is_reported = self.has(FindingKind::IncludeMissing);
+        if let Some((found, own)) = listing.find_files(&last.manifest, host).zip(own)
+            && !paths.is_empty()
+        {
+            self.check_extracted(found, own);
+        }
+        if let Some(stored) = own.and_then(|own| own.include.as_ref()).filter(|_| is_this_hosts) {
+            self.check_links(stored, &paths);
+        }
+        if !expected.discovers_files || is_reported {
             return;
         }
         let help = advise!(
@@ -147,13 +160,37 @@ impl Evidence {
             ),
         });
     }
+
+    /// A link's target may have appeared since the backup, or be hidden from the service.
+    fn check_links(&mut self, stored: &IncludedFiles, paths: &[PathBuf]) {
+        let mut links: Vec<_> = stored.unfollowed_links.iter().map(PathBuf::from).collect();
+        links.retain(|link| !is_absent(link));
+        if links.is_empty() {
+            return;
+        }
+        let can_follow = FileSelection::new(paths)
+            .is_ok_and(|now| links.iter().any(|link| !now.unfollowed_links.contains(link)));
+        self.lacks_host_files |= can_follow;
+        let report = if can_follow { Finding::problem } else { Finding::warning };
+        self.findings.push(report(
+            FindingKind::IncludeMissing,
+            format!(
+                "this host's last backup lacks the targets of links: {}",
+                files::quote(&Vec::from_iter(&links))
+            ),
+            advise!(
+                "add the targets to `include`, apply that with `lifeboat init` or by reloading the daemon, and run `lifeboat backup`"
+            ),
+        ));
+    }
 }
 
-/// Returns a number that changes with the cluster's files on this host, or with these private keys.
+/// Returns a number that changes with the metadata of the cluster's files on this host, or with
+/// these private keys.
 pub fn digest_host_files(cluster: &ClusterSettings, identities: &[PathBuf]) -> u64 {
     let mut digest = DefaultHasher::new();
     let paths = list_host_paths(&cluster.include, cluster.discovers_files());
-    FilesState::read(&paths).ok().hash(&mut digest);
+    FileSelection::new(&paths).ok().hash(&mut digest);
     identities.iter().for_each(|file| fs::read(file).ok().hash(&mut digest));
     digest.finish()
 }
@@ -168,7 +205,7 @@ fn list_host_paths(include: &[PathBuf], discovers_files: bool) -> Vec<PathBuf> {
 }
 
 fn is_absent(path: &Path) -> bool {
-    path.symlink_metadata().is_err_and(|error| error.kind() == ErrorKind::NotFound)
+    matches!(path.try_exists(), Ok(false))
 }
 
 /// Whether the key may be intact, but this user cannot open it.

@@ -2,10 +2,10 @@
 //!
 //! `root` is the directory that stands for `/`.
 
-use super::pack_files;
+use super::FileSelection;
 use etcd_launch::StaticPod;
 use std::{
-    fs, io,
+    fs,
     path::{Path, PathBuf},
 };
 
@@ -26,6 +26,12 @@ pub const KUBERNETES_FILES: [&str; 12] = [
     "/var/lib/kubelet/pki",
 ];
 
+/// It is only discovered, never configured, because kubeadm recommends moving it off the host.
+const SUPER_ADMIN: &str = "/etc/kubernetes/super-admin.conf";
+
+/// The service sees these only if its config file names a path in them.
+const HIDDEN_DIRS: [&str; 4] = ["/root", "/home", "/tmp", "/var/tmp"];
+
 const STATIC_POD_DIRS: [&str; 2] =
     ["/etc/kubernetes/manifests", "/var/lib/rancher/rke2/agent/pod-manifests"];
 
@@ -36,10 +42,11 @@ const CONTROL_PLANE: [&str; 3] = ["kube-apiserver", "kube-controller-manager", "
 /// Returns the control plane's files that `included` does not cover. Those that cannot be read are
 /// omitted, because they would fail the backup.
 pub fn discover_files(included: &[PathBuf], root: &Path) -> Vec<PathBuf> {
-    let mut found = with_api_server_files(KUBERNETES_FILES.map(PathBuf::from).into(), root);
+    let files = KUBERNETES_FILES.into_iter().chain([SUPER_ADMIN]);
+    let mut found = with_api_server_files(files.map(PathBuf::from).collect(), root);
     found.retain(|path| {
         !included.iter().any(|known| path.starts_with(known))
-            && pack_files(&[below(root, path)], io::sink()).is_ok()
+            && FileSelection::new(&[below(root, path)]).is_ok()
     });
     found
 }
@@ -58,9 +65,9 @@ pub fn with_api_server_files(mut paths: Vec<PathBuf>, root: &Path) -> Vec<PathBu
         if target.is_dir() && list(&target).is_empty() {
             continue;
         }
-        // A link is stored as a link, so its target is needed too.
-        if below(root, &path).is_symlink() {
-            existing.push(Path::new("/").join(target.strip_prefix(root).unwrap_or(&target)));
+        let target = Path::new("/").join(target.strip_prefix(root).unwrap_or(&target));
+        if below(root, &path).is_symlink() && HIDDEN_DIRS.iter().any(|it| target.starts_with(it)) {
+            existing.push(target);
         }
         existing.push(path);
     }
@@ -172,6 +179,7 @@ spec:
         for (file, text) in [
             ("/etc/kubernetes/manifests/kube-apiserver.yaml", API_SERVER),
             ("/etc/kubernetes/pki/ca.crt", ""),
+            ("/etc/kubernetes/super-admin.conf", ""),
             ("/etc/kubernetes/tmp/kubeadm-backup-etcd/db", ""),
             ("/opt/enc/keys.v2", ""),
             ("/opt/enc/policy.yaml", ""),
@@ -192,7 +200,7 @@ spec:
         std::os::unix::fs::symlink("keys.v2", below(&root, "/opt/enc/keys.yaml")).unwrap();
         let expected = [
             "/etc/kubernetes/manifests",
-            "/opt/enc/keys.v2",
+            "/etc/kubernetes/super-admin.conf",
             "/opt/enc/keys.yaml",
             "/opt/enc/policy.yaml",
             "/srv/env",

@@ -213,7 +213,9 @@ pub fn scan_for_keys(archive: impl Read) -> IncludedKeys {
             named = find_named_file(&name, &text);
         }
     }
-    let named = std::iter::successors(named, |path| links.get(path).cloned());
+    let named = std::iter::successors(named, |path| {
+        path.ancestors().find_map(|link| Some(links.get(link)?.join(path.strip_prefix(link).ok()?)))
+    });
     let named = named.take(LINK_DEPTH_MAX).last();
     configurations.sort_by_key(|(path, _)| Some(path) != named.as_ref());
     let mut keys = IncludedKeys::default();

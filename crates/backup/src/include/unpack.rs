@@ -1,13 +1,14 @@
 //! Files out of the archive, below one folder and nowhere else.
 //!
 //! * The folder is made here, or was empty: nothing in it can lead elsewhere, and nothing is overwritten.
-//! * Files come first, links last: nothing is ever written through a link.
+//! * Files and directories come first, links last: nothing is ever written through a link.
 //! * A link that leads out of the folder is not made, but told: where it led to may be of another time.
 //! * An absolute link to another included file is made relative, so that it works in both places.
 //! * Owners are set as numbers if we may, which takes root. Set-user-id bits are left off.
 
 use advice::{Advice, advise};
 use std::{
+    collections::BTreeMap,
     fs::{self, DirBuilder, File, Permissions},
     io::{self, Read},
     os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt, chown, symlink},
@@ -101,7 +102,8 @@ struct TarUnpacker<'f> {
     folder: &'f Path,
     as_root: bool,
     done: UnpackedFiles,
-    links: Vec<(PathBuf, PathBuf)>,
+    /// The target of each link, by its name in the archive.
+    links: BTreeMap<PathBuf, PathBuf>,
     /// Modes and owners, set last: a folder may forbid writing.
     folders: Vec<(PathBuf, FileAttributes)>,
 }
@@ -115,7 +117,7 @@ struct FileAttributes {
 impl<'f> TarUnpacker<'f> {
     fn new(folder: &'f Path) -> Self {
         let as_root = rustix::process::geteuid().is_root();
-        let (done, links, folders) = (UnpackedFiles::default(), Vec::new(), Vec::new());
+        let (done, links, folders) = (UnpackedFiles::default(), BTreeMap::new(), Vec::new());
         Self { folder, as_root, done, links, folders }
     }
 
@@ -136,8 +138,9 @@ impl<'f> TarUnpacker<'f> {
             }
             EntryType::Symlink => {
                 let target = entry.link_name().map_err(UnpackError::Read)?;
-                let target = target.ok_or(UnpackError::Hostile { path: name })?.into_owned();
-                self.links.push((path, target));
+                let Some(target) = target else { return Err(UnpackError::Hostile { path: name }) };
+                self.make_parents(&path)?;
+                self.links.insert(name, target.into_owned());
             }
             _ => return Err(UnpackError::Hostile { path: name }),
         }
@@ -167,22 +170,42 @@ impl<'f> TarUnpacker<'f> {
     /// client certificate is such a link.
     fn relative_target(&self, link: &Path, target: &Path) -> Option<PathBuf> {
         let target = check_name(target.strip_prefix("/").ok()?).ok()?;
-        self.folder.join(&target).symlink_metadata().ok()?;
-        let from = link.strip_prefix(self.folder).ok()?.parent()?;
+        if !target.ancestors().any(|it| self.links.contains_key(it)) {
+            self.folder.join(&target).symlink_metadata().ok()?;
+        }
+        let from = link.parent()?;
         let shared = from.iter().zip(target.parent()?).take_while(|(a, b)| a == b).count();
         let up = from.iter().skip(shared).map(|_| Component::ParentDir);
         Some(up.chain(target.components().skip(shared)).collect())
     }
 
+    /// Whether a link leads to a place in the folder. Where `..` leads after another link does not
+    /// show in its text.
+    fn stays_within(&self, link: &Path, target: &Path) -> bool {
+        let (mut at, mut has_passed_link) = (link.to_owned(), false);
+        at.pop();
+        target.components().all(|component| match component {
+            Component::Normal(name) => {
+                at.push(name);
+                has_passed_link |= self.links.contains_key(&at);
+                true
+            }
+            Component::CurDir => true,
+            Component::ParentDir => !has_passed_link && at.pop(),
+            Component::RootDir | Component::Prefix(_) => false,
+        })
+    }
+
     /// Makes the links, and then gives folders their modes, the innermost first.
     fn finish(mut self) -> Result<UnpackedFiles, UnpackError> {
-        for (path, target) in std::mem::take(&mut self.links) {
-            let target = self.relative_target(&path, &target).unwrap_or(target);
-            if !stays_within(self.folder, &path, &target) {
+        for (name, target) in &self.links {
+            let path = self.folder.join(name);
+            let target = self.relative_target(name, target).unwrap_or_else(|| target.clone());
+            // Earlier releases stored paths below a link, which is then a directory here.
+            if path.symlink_metadata().is_ok() || !self.stays_within(name, &target) {
                 self.done.links_left_out.push((path, target));
                 continue;
             }
-            self.make_parents(&path)?;
             symlink(&target, &path).map_err(|source| UnpackError::Write { path, source })?;
         }
         self.folders.sort_by(|(a, _), (b, _)| b.cmp(a));
@@ -225,19 +248,4 @@ fn write_file(
     attributes.set(path)?;
     file.sync_all().map_err(write)?;
     Ok(bytes)
-}
-
-/// Whether a link at `path` leads to a place in `folder`, as far as its text tells.
-fn stays_within(folder: &Path, path: &Path, target: &Path) -> bool {
-    let Some(from) = path.strip_prefix(folder).ok().and_then(Path::parent) else { return false };
-    let mut depth = from.components().count();
-    for component in target.components() {
-        match component {
-            Component::Normal(_) => depth += 1,
-            Component::CurDir => {}
-            Component::ParentDir if depth > 0 => depth -= 1,
-            Component::ParentDir | Component::RootDir | Component::Prefix(_) => return false,
-        }
-    }
-    true
 }

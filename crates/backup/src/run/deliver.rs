@@ -14,11 +14,12 @@ use crate::{
 };
 use codec::{CodecError, DigestedRead, ObjectEnds, PendingUpload};
 use etcd_live::one_line;
+use kube_encryption::Keyring;
 use repository::{
     Manifest,
     layout::object_path,
     lease::{LeaseError, this_host},
-    listing::SharedName,
+    listing::{SharedName, find_host_address},
     manifest::{
         Compression, Encryption, FIRST_GENERATION, FORMAT, IncludedFiles, ManifestObject,
         ObjectKind, object_name,
@@ -28,18 +29,24 @@ use repository::{
 use std::{
     fs::File,
     io::{self, Read},
+    net::IpAddr,
     os::unix::fs::FileExt,
     sync::{Mutex, PoisonError, atomic::Ordering},
+    time::Duration,
 };
 
 /// How often a commit is tried: each time, what the one before has come to is found out first.
 const COMMITS_MAX: u32 = 3;
+
+/// How long a backup waits for the addresses of the members.
+const DNS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Files to include, as a tar without a name.
 #[derive(Debug)]
 pub(super) struct PackedFiles {
     pub(super) file: File,
     pub(super) paths: Vec<String>,
+    pub(super) unfollowed_links: Vec<String>,
 }
 
 /// How far the creation of the manifest has come, for a run that cannot wait for the store any longer.
@@ -82,7 +89,13 @@ impl Delivery<'_, '_> {
         let (db, include) = futures::try_join!(self.store_db(), self.store_include())?;
         let mut manifest = self.build_manifest(db, include);
         if let Some(include) = &mut manifest.include {
-            include.encryption_keys = self.list_included_keys().await;
+            if let Some(keyring) = self.read_included_keys().await {
+                include.encryption_keys = Some(keyring.list_key_names());
+                include.wrong_keys = self.facts().samples.list_wrong_keys(&keyring);
+            }
+            if include.per_host {
+                include.host_address = self.find_host_address().await;
+            }
         }
         self.link_to_previous(&mut manifest).await;
         super::rotation::record_key_order(self.way, &mut manifest).await;
@@ -228,7 +241,10 @@ impl Delivery<'_, '_> {
             tar: ends.content,
             paths: packed.paths.clone(),
             per_host: self.way.job.options.is_include_configured,
+            host_address: None,
+            unfollowed_links: packed.unfollowed_links.clone(),
             encryption_keys: None,
+            wrong_keys: Vec::new(),
         });
         Manifest {
             format: FORMAT,
@@ -260,10 +276,16 @@ impl Delivery<'_, '_> {
         }
     }
 
-    async fn list_included_keys(&self) -> Option<Vec<String>> {
+    async fn read_included_keys(&self) -> Option<Keyring> {
         let file = self.way.packed?.file.try_clone().ok()?;
         let scan = move || scan_for_keys(io::BufReader::new(FromStart { file, offset: 0 }));
-        Some(tokio::task::spawn_blocking(scan).await.ok()?.keyring.list_key_names())
+        Some(tokio::task::spawn_blocking(scan).await.ok()?.keyring)
+    }
+
+    async fn find_host_address(&self) -> Option<IpAddr> {
+        let members = self.facts().etcd.members.clone();
+        let finding = tokio::task::spawn_blocking(move || find_host_address(&members));
+        tokio::time::timeout(DNS_TIMEOUT, finding).await.ok()?.ok()?
     }
 
     /// Records the previous backup, and passes on any sign of another cluster under this name.

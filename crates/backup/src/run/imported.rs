@@ -48,10 +48,11 @@ pub(super) async fn add_files(
                 watcher.tell(Event::NotImported(LeftOut::Skipped { archive: name.clone(), names }));
             }
             watcher.tell(Event::FilesImported { archive: name, paths: roots });
-            let mut paths = packed.map(|it| it.paths).unwrap_or_default();
+            let (mut paths, unfollowed_links) =
+                packed.map(|it| (it.paths, it.unfollowed_links)).unwrap_or_default();
             paths.retain(|path| !roots.contains(&path.as_str()));
             paths.extend(roots.iter().map(|&root| root.to_owned()));
-            Some(PackedFiles { file, paths })
+            Some(PackedFiles { file, paths, unfollowed_links })
         }
         (Err(error), packed) => {
             let why = one_line(&*error);

@@ -72,6 +72,9 @@ impl EventRecorder {
             Event::IncludeMissing(path) => tracing::warn!(
                 %cluster, ?path, "included path does not exist; backing up without it"
             ),
+            Event::LinkNotFollowed(link) => tracing::warn!(
+                %cluster, ?link, "the target of a link is unreadable or too large; backing up without it"
+            ),
             Event::MadeRoom { repository, removed, bytes_freed } => tracing::warn!(
                 %cluster, repository = name(repository), removed, freed_bytes = bytes_freed,
                 "store is full: pruned by retention policy, retrying the backup"

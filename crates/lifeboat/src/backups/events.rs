@@ -59,6 +59,10 @@ impl PrinterState {
                 "warning: included path {} does not exist; backing up without it",
                 userfile::name_of(&path)
             ),
+            Event::LinkNotFollowed(link) => stderr_line!(
+                "warning: the target of the link {} is unreadable or too large; include it by its own path",
+                userfile::name_of(&link)
+            ),
             Event::VolumeUnconfirmed => stderr_line!("warning: {}", Event::UNCONFIRMED),
             Event::LeftOut(left) => info_line!("note: {left}"),
             Event::NotImported(left) => stderr_line!("warning: {left}"),

@@ -75,6 +75,26 @@ fn the_included_configuration_is_used_by_default() {
 }
 
 #[test]
+fn a_backup_records_an_included_key_that_has_the_right_name_but_another_secret() {
+    let right = configuration("1.34-encrypted");
+    let zeros = format!("{}=", "A".repeat(43));
+    let replace = |line: &str| match line.split_once("secret: ") {
+        Some((indent, _)) => format!("{indent}secret: {zeros}\n"),
+        None => format!("{line}\n"),
+    };
+    let replaced: String = right.lines().map(replace).collect();
+    for (text, is_wrong) in [(&right, false), (&replaced, true)] {
+        let backup = Backup::new("1.34-encrypted", &[("enc.yaml", text.as_str())]);
+        let shown = backup.run("show -w json").ok().json();
+        let wrong = shown["manifest"]["include"]["wrong_keys"].as_array();
+        assert_eq!(
+            wrong.map(|keys| keys.contains(&json!("aescbc:key1"))),
+            is_wrong.then_some(true)
+        );
+    }
+}
+
+#[test]
 fn show_and_verify_name_the_keys_without_having_them() {
     let backup = Backup::new("1.34-encrypted", &[("enc.yaml", "kind: EncryptionConfiguration")]);
     let verified = backup.run("verify -w json").ok();

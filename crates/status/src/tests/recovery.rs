@@ -223,10 +223,66 @@ async fn each_host_is_judged_by_its_own_files_and_retention_keeps_them() {
 }
 
 #[tokio::test]
+async fn hosts_with_one_name_are_told_apart_by_their_addresses() {
+    let stored = Stored::new().await;
+    let host = tempfile::tempdir().unwrap();
+    let file = host.path().join("own.pem");
+    fs::write(&file, "").unwrap();
+    let back_up = |age, address: Option<&str>| {
+        let files = with_files(&this_host(), json!([file]), &[]);
+        stored.backup_with(age, &[files, json!({"include": {"host_address": address}})])
+    };
+    let settings = format!("include: [{file:?}]");
+    let needs_backup = async || stored.on_host(&settings, "").await.0.lacks_host_files;
+
+    let of_old_release = back_up(40, None);
+    assert!(!needs_backup().await);
+    // This host reaches 127.0.0.2 from 127.0.0.1, so it counts as another host's address.
+    let older = back_up(30, Some("127.0.0.2"));
+    assert!(needs_backup().await);
+    let own = back_up(20, Some("127.0.0.1"));
+    back_up(10, Some("127.0.0.2"));
+    assert!(!needs_backup().await);
+    assert_eq!(stored.prunable().await, [of_old_release, older]);
+
+    let listing = stored.repository.backups(&"prod".parse().unwrap()).await.unwrap();
+    let found = listing.find_files(&listing.backups[0].manifest, &this_host()).unwrap();
+    assert_eq!(found.extracted.id, own);
+}
+
+#[tokio::test]
+async fn it_is_a_problem_if_a_restore_would_extract_another_hosts_files_for_their_keys() {
+    let stored = Stored::new().await;
+    let host = tempfile::tempdir().unwrap();
+    let paths = json!([host.path()]);
+    stored.backup_with(20, &[with_files(&this_host(), paths.clone(), &["aescbc:k1"])]);
+    stored.backup_with(10, &[with_files("second", paths.clone(), &["aescbc:k1", "aescbc:k2"])]);
+    let (evidence, status) = stored.on_host(&format!("include: {paths}"), "").await;
+    assert_eq!(names(&status), ["encryption_key_missing"]);
+    assert!(!evidence.lacks_host_files, "another backup would not help");
+}
+
+#[tokio::test]
+async fn a_link_target_that_the_backup_lacks_is_a_problem_once_it_exists() {
+    let stored = Stored::new().await;
+    let (etc, opt) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let (link, target) = (etc.path().join("enc.yaml"), opt.path().join("enc.yaml"));
+    std::os::unix::fs::symlink(&target, &link).unwrap();
+    let links = json!({"include": {"unfollowed_links": [link]}});
+    stored.backup_with(10, &[with_files(&this_host(), json!([etc.path()]), &[]), links]);
+    let settings = format!("include: [{:?}]", etc.path());
+    assert_eq!(stored.host_findings(&settings, "").await, OK);
+    fs::write(target, "").unwrap();
+    assert_eq!(stored.host_findings(&settings, "").await, ["include_missing"]);
+}
+
+#[tokio::test]
 async fn values_need_their_encryption_key_in_the_files_unless_it_is_known_to_be_elsewhere() {
     let files = |keys| with_files("h", json!(["/etc"]), keys);
     let of_old_release = json!({"include": {"encryption_keys": null}});
+    let replaced = json!({"include": {"wrong_keys": ["aescbc:k1"]}});
     for (provider, included, more, expected, notes) in [
+        ("aescbc", vec![files(&["aescbc:k1"]), replaced], PLAIN, Some("encryption_key_missing"), 0),
         ("aescbc", vec![files(&["aescbc:k1"])], PLAIN, None, 0),
         ("aescbc", vec![files(&["aescbc:k0"])], PLAIN, Some("encryption_key_missing"), 0),
         ("aescbc", vec![files(&[])], None, Some("(encryption_key_missing)"), 0),
