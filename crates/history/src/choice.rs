@@ -304,7 +304,7 @@ impl HistoryAccess {
         };
         let mut chosen = self.plan_replay((&keep_bases_until(stretch, until), revision)).await?;
         let base = &chosen.backup.manifest;
-        let is_sounder = base.etcd.doubt.is_some()
+        let is_sounder = base.etcd.is_doubted()
             && base.etcd.revision == found.revision()
             && has_found(&stretch.bases);
         if found.backup.id() == base.id || is_sounder {

@@ -11,10 +11,7 @@ use crate::{
     checks::{CheckRecord, DAMAGED, last_verified},
     keep::Pins,
     layout::backups_folder,
-    manifest::{
-        FORMAT, MANIFEST_BYTES_MAX, ManifestContent, ManifestObject, SourceDoubt,
-        manifest_generation,
-    },
+    manifest::{FORMAT, MANIFEST_BYTES_MAX, ManifestContent, ManifestObject, manifest_generation},
     repository::{Repository, RepositoryError},
     retention::{RetentionCandidate, Soundness},
 };
@@ -163,9 +160,7 @@ impl ListedBackup {
             bytes: self.stored_bytes(),
             soundness: match self.soundness() {
                 // Its values may be wrong, so it must not displace a good backup.
-                Soundness::Verified if self.manifest.etcd.doubt == Some(SourceDoubt::Corrupt) => {
-                    Soundness::Unverified
-                }
+                Soundness::Verified if self.manifest.etcd.may_be_corrupt() => Soundness::Unverified,
                 soundness => soundness,
             },
             pins: self.pins.clone(),

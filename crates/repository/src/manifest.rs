@@ -512,6 +512,20 @@ impl Manifest {
     }
 }
 
+impl Etcd {
+    /// Returns true if the values may be wrong: the member had a CORRUPT alarm, or at least half of
+    /// the compared members had another HashKV.
+    pub fn may_be_corrupt(&self) -> bool {
+        let HashKvComparison { agreed, differed, .. } = &self.hash_kv;
+        self.doubt == Some(SourceDoubt::Corrupt) || differed.len() >= agreed.len().max(1)
+    }
+
+    /// Returns true if the data may be outdated or wrong.
+    pub fn is_doubted(&self) -> bool {
+        self.doubt.is_some() || self.may_be_corrupt()
+    }
+}
+
 impl Compression {
     /// How objects are compressed with that encoding.
     pub fn of(encoding: &Encoding) -> Self {

@@ -237,6 +237,24 @@ async fn of_equal_revisions_the_one_above_doubt_is_the_newest_whenever_it_was_ma
 }
 
 #[tokio::test]
+async fn a_backup_that_the_other_members_outvote_displaces_no_good_one() {
+    for (agreed, differed, counts) in
+        [(0, 0, true), (3, 0, true), (2, 1, true), (1, 1, false), (1, 2, false), (0, 1, false)]
+    {
+        let place = place().await;
+        let good = live(&place, "c", 600, days_ago(2));
+        let last = changed(&place, 700, days_ago(1), |manifest| {
+            manifest.etcd.cluster_id = Some("c".to_owned());
+            manifest.etcd.hash_kv.agreed = vec!["a".to_owned(); agreed];
+            manifest.etcd.hash_kv.differed = vec!["d".to_owned(); differed];
+        });
+        let expected = if counts { vec![last] } else { vec![good, last] };
+        let kept = after_prune(&place, json!({ "keep-last": 1 })).await;
+        assert_eq!(kept, expected, "{agreed} agreed, {differed} differed");
+    }
+}
+
+#[tokio::test]
 async fn a_revision_tells_how_new_a_backup_is_whose_clock_was_wrong() {
     let place = place().await;
     live(&place, "c", 600, days_ago(4));

@@ -7,7 +7,6 @@ use jiff::{SignedDuration, Timestamp};
 use repository::{
     BackupId, Newness,
     listing::{ListedBackup, Listing, UnfitReason},
-    manifest::SourceDoubt,
     retention::{Policy, RetentionCandidate, Soundness, decide_all},
 };
 use std::collections::BTreeSet;
@@ -167,10 +166,10 @@ fn check_state(listing: &Listing, last: &ListedBackup) -> Option<Finding> {
     let has_failed = (listing.checks.iter())
         .any(|check| check.damaged.contains(&last.id()) && Some(check.at) > last.last_check);
     let unfit = last.unfit_reason().or(has_failed.then_some(UnfitReason::Damaged));
-    if unfit.is_none() && last.manifest.etcd.doubt == Some(SourceDoubt::Corrupt) {
+    if unfit.is_none() && last.manifest.etcd.may_be_corrupt() {
         return Some(Finding::problem(
             FindingKind::BackupUnverified,
-            "the last backup comes from a member with a CORRUPT alarm, so its values may be wrong",
+            "the last backup comes from a member with a CORRUPT alarm or a minority HashKV, so its values may be wrong",
             advise!("find the corrupt member with `lifeboat doctor`, and back up another one"),
         ));
     }

@@ -199,7 +199,7 @@ impl ListedBackup {
         Newness {
             dated: self.dated,
             revision: self.manifest.etcd.revision,
-            is_undoubted: self.manifest.etcd.doubt.is_none(),
+            is_undoubted: !self.manifest.etcd.is_doubted(),
             started: self.manifest.started,
             id: self.id(),
         }
@@ -226,11 +226,11 @@ pub(super) fn sort_newest_first(backups: &mut [ListedBackup], began_anew: &[Back
         };
         for equal in timeline.chunk_by_mut(same) {
             // They are sorted by when they were begun.
-            let undoubted = equal.iter().find(|backup| backup.manifest.etcd.doubt.is_none());
+            let undoubted = equal.iter().find(|backup| !backup.manifest.etcd.is_doubted());
             let undoubted = undoubted.map_or(Timestamp::MAX, |backup| backup.manifest.started);
             for backup in &mut *equal {
                 backup.dated = surpassed.min(backup.manifest.started);
-                if backup.manifest.etcd.doubt.is_some() {
+                if backup.manifest.etcd.is_doubted() {
                     backup.dated = backup.dated.min(undoubted);
                 }
             }

@@ -72,7 +72,7 @@ impl<'t> SearchWindow<'t> {
         let reliable = read.iter().filter(|backup| {
             self.target.admits(backup)
                 && backup.unfit_reason().is_none()
-                && backup.manifest.etcd.doubt.is_none()
+                && !backup.manifest.etcd.is_doubted()
                 && backup.manifest.started <= self.latest_start
         });
         !matches!(self.target, Target::Name(_)) && reliable.count() >= 2
@@ -85,8 +85,7 @@ impl<'t> SearchWindow<'t> {
         let earlier = unread.iter().filter(|id| Some(id.started()) <= last);
         let highest = earlier.map(|id| id.at_least()).max();
         read.iter().any(|backup| {
-            highest > Some(backup.id().at_least())
-                || is_named && backup.manifest.etcd.doubt.is_some()
+            highest > Some(backup.id().at_least()) || is_named && backup.manifest.etcd.is_doubted()
         })
     }
 }
