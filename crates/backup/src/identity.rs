@@ -1,8 +1,11 @@
-//! The identity of a Kubernetes cluster: the UID of its `kube-system` namespace.
+//! Compares a running cluster with a backup.
 //!
-//! Unlike etcd's cluster ID, it is random, and a restore keeps it.
+//! A Kubernetes cluster is identified by the UID of its `kube-system` namespace. Unlike etcd's
+//! cluster ID, it is random, and a restore keeps it.
 
-use etcd_live::{Connection, LiveError};
+use etcd_live::{Candidate, Connection, LiveError, Refusal};
+use repository::{Manifest, lease::this_host, listing::is_bump};
+use units::Revision;
 
 /// The namespace's key with the default etcd prefix, and with OpenShift's.
 const KEYS: [&[u8]; 2] =
@@ -22,13 +25,50 @@ pub(crate) fn find_kubernetes_uid(key: &[u8], value: &[u8]) -> Option<String> {
         .map(str::to_owned)
 }
 
-pub(crate) async fn read_kubernetes_uid(
-    connection: &Connection,
-) -> Result<Option<String>, LiveError> {
+async fn read_kubernetes_uid(connection: &Connection) -> Result<Option<String>, LiveError> {
     for key in KEYS {
         if let Some(found) = connection.read_key(key).await? {
             return Ok(find_kubernetes_uid(key, &found.value));
         }
     }
     Ok(None)
+}
+
+/// Returns false if the backup is of another cluster, or of this one before a restore or a rebuild.
+pub(crate) async fn is_backup_of(member: &Candidate, backup: &Manifest) -> Result<bool, LiveError> {
+    let (connection, stored) = (&member.connection, &backup.etcd);
+    let revision = connection.read_agreed_header().await?.revision;
+    if revision < stored.revision
+        || is_bump(stored.revision, revision)
+        || stored.cluster_id != Some(member.status.header.cluster_id.to_string())
+        || backup.loopback_host().is_some_and(|host| host != this_host())
+    {
+        return Ok(false);
+    }
+    if stored.kubernetes_uid.is_some()
+        && read_kubernetes_uid(connection).await? != stored.kubernetes_uid
+    {
+        return Ok(false);
+    }
+    let may_hash = member.status.is_cheap_to_hash() && stored.hash_kv.differed.is_empty();
+    Ok(!may_hash || has_state_of(connection, backup).await? != Some(false))
+}
+
+/// Whether the member has the backup's HashKV at the backup's revision. Returns `None` if a
+/// compaction prevents the comparison. This blocks the member's writes while it computes the hash.
+///
+/// # Errors
+///
+/// The member does not respond, or has not reached that revision.
+pub async fn has_state_of(
+    connection: &Connection,
+    backup: &Manifest,
+) -> Result<Option<bool>, LiveError> {
+    let live = match connection.hash_kv(backup.etcd.revision).await {
+        Err(error) if error.refusal() == Some(&Refusal::Compacted) => return Ok(None),
+        live => live?,
+    };
+    let stored = &backup.etcd.hash_kv;
+    Ok((live.compact_revision.max(Revision::UNSET) == stored.compact_revision)
+        .then_some(live.hash == stored.hash))
 }

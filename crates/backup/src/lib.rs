@@ -31,11 +31,12 @@ pub use error::{BackupError, TargetError};
 pub use event::{Event, Watcher};
 pub use facts::{Facts, describe_member};
 pub use hashkv::HashKvPolicy;
+pub use identity::has_state_of;
 pub use names::NameDoubt;
 pub use objects::check_objects;
 pub use pulse::{RunPulse, run_in_turn};
 pub use run::{
     BackupReport, Job, LiveState, Options, Source, Target, TargetReport, TargetResult, Volume,
-    VolumeCommands, VolumeError, plain, refuse_replaced_keys, refuse_to_expose, run, run_and_tell,
+    VolumeCommands, VolumeError, has_backup_since, plain, refuse_replaced_keys, refuse_to_expose, run, run_and_tell,
 };
 pub use spool::{AttemptFate, Spool, SpoolError, SpoolReader, SpoolTail, TailError};

@@ -30,6 +30,7 @@ mod way;
 
 pub use live_state::LiveState;
 pub use rotation::refuse_replaced_keys;
+pub use slot::has_backup_since;
 pub use source::Source;
 pub use volume::{Volume, VolumeCommands, VolumeError};
 pub use way::refuse_to_expose;
@@ -56,7 +57,6 @@ use repository::{
     lease::{Clock, Holder, SystemClock, Terms, WriterLease},
     retention::Policy,
 };
-use slot::SlotOwner;
 use std::{
     collections::BTreeMap,
     io::Seek,
@@ -230,7 +230,6 @@ struct TargetWriter<'j> {
     repository: Repository,
     lease: WriterLease,
     id: BackupId,
-    slot_owner: SlotOwner,
 }
 
 /// What a repository has got of a run, or why it has nothing.

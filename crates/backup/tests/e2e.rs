@@ -325,6 +325,41 @@ fn mounted(member: &data_dir::StoppedMember, before: &backup::LiveState) -> Sour
 }
 
 #[test]
+fn a_slot_is_done_only_if_its_backup_is_known_to_have_this_clusters_data() {
+    let mut cluster = Cluster::builder(Etcd::V3_6).members(1).security(Security::Plain).start();
+    let (url, folder) = (cluster.client_url(0), tempfile::tempdir().unwrap());
+    let slot = jiff::Timestamp::now();
+    let mut job = job(live(std::slice::from_ref(&url)), vec![target("a", folder.path())]);
+    job.options.scheduled_for = Some(slot);
+    let back_up = || make(&job).0.unwrap().results.remove(0).result.ok();
+    let check = |store: &Store| {
+        let endpoints = [endpoint(&url)];
+        block_on(backup::has_backup_since(&connector(), &endpoints, store, &job.cluster, slot))
+    };
+    cluster.put("owner", "original");
+    let first = back_up().unwrap();
+    cluster.put("later", "write");
+    assert_eq!(back_up(), None);
+
+    let (failing, faults) = stores::testing::faulty(job.targets[0].store.clone());
+    faults.cut_at(1);
+    assert_eq!(check(&failing), None);
+    cluster.kill_all();
+    assert_eq!(check(&job.targets[0].store), None);
+
+    // A twin has the same addresses and cluster ID, and a higher revision.
+    cluster.set_data_aside();
+    cluster.start_all();
+    cluster.put("owner", "twin");
+    cluster.put("later", "write");
+    assert_eq!(back_up().unwrap().conflicts_with, Some(first.id));
+    assert_eq!(back_up(), None);
+
+    std::fs::remove_dir_all(folder.path().join("a/prod/snapshots")).unwrap();
+    assert!(back_up().is_some(), "the slot's backup is gone");
+}
+
+#[test]
 fn no_source_with_a_corrupt_alarm_gives_an_ordinary_backup() {
     let mut cluster = Cluster::builder(Etcd::V3_6).members(1).security(Security::Plain).start();
     let (url, folder) = (cluster.client_url(0), cluster.folder().to_owned());

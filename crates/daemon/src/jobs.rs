@@ -89,6 +89,16 @@ pub trait DaemonJobs: Send + Sync + 'static {
         Box::pin(async { false })
     }
 
+    /// Whether a backup since that time has the running cluster's data. `None` if that is unknown.
+    fn has_backup_since<'a>(
+        &'a self,
+        _cluster: &'a ClusterName,
+        _repository: &'a str,
+        _since: Timestamp,
+    ) -> BoxFuture<'a, Option<bool>> {
+        Box::pin(async { Some(true) })
+    }
+
     /// Whether a member of the cluster can be asked for a snapshot. Much cheaper than a backup.
     fn is_cluster_up<'a>(&'a self, _cluster: &'a ClusterName) -> BoxFuture<'a, bool> {
         Box::pin(async { true })
@@ -196,8 +206,6 @@ pub struct MadeBackup {
 pub struct StoreSurvey {
     /// The newest slot that is done.
     pub last_scheduled: Option<Timestamp>,
-    /// Whether that may have been done for another cluster with the same name.
-    pub is_slot_unconfirmed: bool,
     /// What the verdict is based on.
     pub evidence: Evidence,
     /// The last drill that passed, and then the last drill if it failed.

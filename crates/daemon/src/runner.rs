@@ -255,8 +255,13 @@ impl ClusterRunner {
         let latest =
             self.shared.clock.now().saturating_add(SLOT_AHEAD_MAX).unwrap_or(Timestamp::MAX);
         let survey = self.unless_stopped(self.survey(repository)).await.flatten()?;
-        let done =
-            survey.last_scheduled.filter(|slot| *slot <= latest && !survey.is_slot_unconfirmed);
+        let mut done = survey.last_scheduled.filter(|slot| *slot <= latest);
+        // Another cluster with this name may have marked it as done.
+        if let Some(slot) = done
+            && self.has_backup_since(repository, slot).await != Some(true)
+        {
+            done = None;
+        }
         let (cluster, board) = (&self.plan.cluster, &self.shared.board);
         // An attempt that failed before a reload is not repeated if its slot turns out to be done.
         if done.is_some_and(|done| self.plan.schedule.after(done) > Some(self.shared.clock.now()))
@@ -265,6 +270,11 @@ impl ClusterRunner {
             board.record_slot_done(cluster, repository);
         }
         Some(done)
+    }
+
+    async fn has_backup_since(&self, repository: &str, since: Timestamp) -> Option<bool> {
+        let check = self.shared.jobs.has_backup_since(&self.plan.cluster, repository, since);
+        self.unless_stopped(check).await.flatten()
     }
 
     /// Begins one backup for several repositories, each of which then goes its own way.

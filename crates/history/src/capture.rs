@@ -19,6 +19,7 @@ mod recorder;
 mod recording;
 mod resume;
 mod samples;
+mod shared_name;
 mod spool;
 mod upkeep;
 mod watcher;
@@ -153,12 +154,17 @@ impl Capture<'_> {
         };
         loop {
             let (timeline, began) = (start.index.timeline, Instant::now());
+            let cluster_id = start.cluster_id;
             self.cluster.take();
             self.recorded.set(Some(timeline));
-            let ended = match Recording::run(self, start, &mut stop).await {
+            let end = Recording::run(self, start, &mut stop).await;
+            // A capture that has recorded for longer takes its place back once.
+            let is_contested = matches!(end, RecordingEnd::Superseded)
+                && began.elapsed() < shared_name::RIVAL_REACTS_WITHIN;
+            let ended = match end {
                 RecordingEnd::Stopped => return Ok(()),
                 RecordingEnd::Diverged(reason) => Some((timeline, reason)),
-                RecordingEnd::Interrupted => None,
+                RecordingEnd::Interrupted | RecordingEnd::Superseded => None,
             };
             self.recorded.set(None);
             if began.elapsed() > PAUSE_MAX {
@@ -169,6 +175,9 @@ impl Capture<'_> {
                     pause.wait().await;
                 } else {
                     sleep(Duration::from_secs(1)).await;
+                }
+                if is_contested {
+                    self.wait_for_rival(cluster_id).await;
                 }
                 self.retry(CaptureActivity::Resume, async || self.find_start(ended.as_ref()).await)
                     .await

@@ -212,12 +212,9 @@ impl HistoryAccess {
         chosen.highest = listing.highest_revision.max(catalog.highest_revision());
         chosen.has_history = !catalog.timelines.is_empty();
         if let Some(shared) = listing.find_shared_name(None) {
-            let base = &chosen.backup.manifest;
-            let peers = base.etcd.members.iter().flat_map(|member| member.peer_urls.clone());
+            let origin = chosen.backup.manifest.describe_origin();
             warn(format!(
-                "{shared}; this point is from the cluster with the peer URLs {:?}, backed up by host {:?}. If that is the wrong one, select a backup by name",
-                Vec::from_iter(peers).join(","),
-                base.host.as_deref().unwrap_or("unknown"),
+                "{shared}; this point is from {origin}. If that is the wrong one, select a backup by name"
             ));
         }
         list_doubts(point, &chosen, &status).into_iter().for_each(warn);

@@ -1,5 +1,5 @@
 use advice::{Advice, Explain, FailureKind, advise};
-use repository::{BackupId, ClusterName, history::RevisionRange};
+use repository::{BackupId, ClusterName, history::RevisionRange, listing::SharedName};
 use std::{io, path::PathBuf};
 use units::Revision;
 
@@ -30,6 +30,8 @@ pub enum HistoryError {
     Unstored { revisions: RevisionRange, kind: FailureKind, why: String },
     #[error("the repository at {url} does not have timeline {number}, which is being recorded")]
     TimelineGone { url: String, number: u32 },
+    #[error("{0}, and the other cluster is recording its history under this name")]
+    SharedName(SharedName),
     #[error("cannot write to {}", dir.display())]
     Spool { dir: PathBuf, source: io::Error },
     #[error("cannot write the replayed database to a temporary file")]
@@ -113,6 +115,7 @@ impl HistoryError {
                 FailureKind::Store,
                 advise!("find out what deleted the history; the capture starts a new timeline within five minutes"),
             ),
+            Self::SharedName(shared) => (FailureKind::Failed, shared.advice()),
             Self::Spool { .. } | Self::Build(_) => (
                 FailureKind::Spool,
                 advise!("free up disk space and check the directory's permissions", "use another directory" => SpoolDir),

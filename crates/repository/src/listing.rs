@@ -23,6 +23,7 @@ use stores::{REQUESTS_PARALLEL, StoreError, StoredObject};
 use units::Revision;
 use window::SearchWindow;
 
+mod descent;
 mod files;
 mod find;
 mod index;

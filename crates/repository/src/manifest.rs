@@ -198,7 +198,7 @@ pub struct Manifest {
     /// The backup that was created before it under this name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub previous: Option<BackupId>,
-    /// A backup of the same scheduled run with data that this cluster never had.
+    /// The previous backup, if its HashKV shows that this cluster never had its data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub conflicts_with: Option<BackupId>,
     /// An earlier backup that may be another cluster's. While it exists, a restore reads all manifests.

@@ -26,7 +26,10 @@ use crate::{
     BackupId, ClusterName,
     history::{HistoryCatalog, OldHistory, RevisionRange, plan_retention},
     lease::read_current_claim,
-    listing::{FallenRevision, ListedBackup, Listing, OrphanFolder, SharedName, total_bytes},
+    listing::{
+        FallenRevision, ListedBackup, Listing, OrphanFolder, SharedName, rollback::find_rollbacks,
+        total_bytes,
+    },
     repository::{FORMAT, Repository, RepositoryError, accept_existing, create_json},
     retention::{Policy, RetentionDecision, RetentionReason, decide_all},
 };
@@ -211,6 +214,7 @@ impl PrunePlan {
         if let Some(shared) = &shared_name {
             safeguards::keep_other_cluster(shared, &mut decisions);
         }
+        safeguards::keep_evidence(listing.list_evidence_of_copies(options.adopted), &mut decisions);
         safeguards::keep_host_files(&listing, &mut decisions);
         safeguards::keep_earlier_keys(&listing, &mut decisions);
         let mut history = repository.history(&listing.cluster).await?;
@@ -334,9 +338,25 @@ impl PrunePlan {
 
     async fn note_gaps(&self, repository: &Repository) -> Result<(), RepositoryError> {
         for id in &self.listing.rollbacks {
-            repository.write_began_anew(&self.listing.cluster, *id, None, self.now).await?;
+            if !self.defers_note(*id) {
+                repository.write_began_anew(&self.listing.cluster, *id, None, self.now).await?;
+            }
         }
         write_notes(repository, &self.history_notes).await
+    }
+
+    /// A recent rollback may be the original next to a running copy, and its note would exclude the
+    /// earlier backups from that check. The note can wait while the kept backups show the rollback.
+    fn defers_note(&self, rollback: BackupId) -> bool {
+        let evidence = self.listing.list_evidence_of_copies(self.options.adopted);
+        let is_open = self.shared_name.is_some_and(|shared| shared.is_concurrent)
+            || evidence.iter().any(|id| id.started() <= rollback.started());
+        let decided = self.listing.backups.iter().zip(&self.backups);
+        let kept = decided.filter(|(_, planned)| planned.decision.keep).map(|(it, _)| it.clone());
+        is_open
+            && find_rollbacks(&Vec::from_iter(kept))
+                .iter()
+                .any(|id| id.started() >= rollback.started())
     }
 
     /// A backup that others were to be deleted for, and which is not there any more.

@@ -228,6 +228,9 @@ pub enum RetentionReason {
     /// Kept: two clusters have backups under this name.
     #[strum(to_string = "it may be another cluster's")]
     SharedName,
+    /// Kept: the data changed abruptly here, and the earlier cluster may still be running.
+    #[strum(to_string = "next to a recent restore or rollback")]
+    RecentRestore,
     /// Kept: the latest backup with a host's included files.
     #[strum(to_string = "the latest files of host {host}")]
     HostFiles {

@@ -183,6 +183,22 @@ async fn somebody_can_say_that_a_cluster_began_anew() {
 }
 
 #[tokio::test]
+async fn a_restored_copy_that_keeps_one_backup_is_detected_next_to_the_running_original() {
+    const BUMP: u64 = 1_000_000_000;
+    let (place, mut ids) = (place().await, Vec::new());
+    for (hours, revision) in (1..).zip([700, BUMP + 700, 710, BUMP + 710]) {
+        let started = days_ago(1) + jiff::SignedDuration::from_hours(hours);
+        // A prune that deletes something also records the rollbacks that it has found.
+        live(&place, "c", 600, days_ago(9));
+        ids.push(live(&place, "c", revision, started));
+        ids.sort();
+        let kept = after_prune(&place, json!({ "keep-last": 1 })).await;
+        assert!(kept.ends_with(&ids), "{kept:?} lacks one of {ids:?}");
+    }
+    assert!(list(&place).await.find_shared_name(None).unwrap().is_concurrent);
+}
+
+#[tokio::test]
 async fn between_cluster_ids_time_decides() {
     let place = place().await;
     let before = live(&place, "c", 700, days_ago(3));

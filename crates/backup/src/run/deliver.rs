@@ -1,19 +1,19 @@
 //! One repository's share of a run: objects, then the manifest.
 
 use super::{
-    TargetResult, TargetWriter, newest,
-    slot::SlotOwner,
+    Source, TargetResult, TargetWriter, newest,
     way::{self, TargetRun},
 };
 use crate::{
     error::TargetError,
     event::Event,
     facts::Facts,
+    identity::has_state_of,
     include::scan_for_keys,
     spool::{AttemptFate, TailError},
 };
 use codec::{CodecError, DigestedRead, ObjectEnds, PendingUpload};
-use etcd_live::one_line;
+use etcd_live::{Endpoint, one_line};
 use kube_encryption::Keyring;
 use repository::{
     Manifest,
@@ -21,8 +21,8 @@ use repository::{
     lease::{LeaseError, this_host},
     listing::{SharedName, find_host_address},
     manifest::{
-        Compression, Encryption, FIRST_GENERATION, FORMAT, IncludedFiles, ManifestObject,
-        ObjectKind, object_name,
+        self, Compression, Encryption, FIRST_GENERATION, FORMAT, HashKvCheck, IncludedFiles,
+        ManifestObject, ObjectKind, object_name,
     },
     repository::ClusterRegistration,
 };
@@ -260,10 +260,7 @@ impl Delivery<'_, '_> {
             tool: self.way.job.options.tool.clone(),
             host: Some(this_host()),
             previous: None,
-            conflicts_with: match self.writer.slot_owner {
-                SlotOwner::Conflicting(other) => Some(other),
-                SlotOwner::This | SlotOwner::Other => None,
-            },
+            conflicts_with: None,
             other_cluster: None,
             etcd,
             db: db.content,
@@ -291,16 +288,48 @@ impl Delivery<'_, '_> {
     /// Records the previous backup, and passes on any sign of another cluster under this name.
     async fn link_to_previous(&self, manifest: &mut Manifest) {
         manifest.previous = self.writer.lease.last_backup().await;
-        manifest.other_cluster = manifest.conflicts_with;
-        let Some(id) = manifest.previous.filter(|_| manifest.other_cluster.is_none()) else {
+        let Some(id) = manifest.previous else { return };
+        let folder = object_path(&manifest.cluster, id, "");
+        let Ok(Some(previous)) = newest::read_manifest(&self.writer.target.store, &folder).await
+        else {
             return;
         };
-        let folder = object_path(&manifest.cluster, id, "");
-        if let Ok(Some(previous)) = newest::read_manifest(&self.writer.target.store, &folder).await
-        {
-            let shared = SharedName::find([&*previous, &*manifest]);
-            manifest.other_cluster = shared.map(|_| id).or(previous.other_cluster);
+        if self.compare_data(manifest, &previous).await == Some(false) {
+            manifest.conflicts_with = Some(id);
         }
+        // Lines of descent that alternate always include a step back or a conflict.
+        let is_suspect = manifest.etcd.revision < previous.etcd.revision
+            || manifest.conflicts_with.is_some()
+            || SharedName::find([&*previous, &*manifest]).is_some();
+        manifest.other_cluster = is_suspect.then_some(id).or(previous.other_cluster);
+    }
+
+    /// Whether the cluster had the previous backup's data. `None` if the manifests already show that
+    /// it did not, or if a cheap HashKV cannot show it.
+    async fn compare_data(&self, manifest: &Manifest, previous: &Manifest) -> Option<bool> {
+        let (own, earlier) = (&manifest.etcd.hash_kv, &previous.etcd.hash_kv);
+        let is_comparable = manifest.may_continue(previous)
+            && own.check == Some(HashKvCheck::Full)
+            && own.compact_revision == earlier.compact_revision
+            && own.differed.is_empty()
+            && earlier.differed.is_empty();
+        if !is_comparable {
+            return None;
+        }
+        if manifest.etcd.revision == previous.etcd.revision {
+            return Some(own.hash == earlier.hash);
+        }
+        let (Source::Live { connector, .. }, manifest::Source::Live { endpoint, .. }) =
+            (&self.way.job.source, &manifest.source)
+        else {
+            return None;
+        };
+        let endpoint: Endpoint = endpoint.parse().ok()?;
+        let connection = connector.connect(&endpoint).await.ok()?;
+        if !connection.status().await.ok()?.is_cheap_to_hash() {
+            return None;
+        }
+        has_state_of(&connection, previous).await.ok()?
     }
 
     /// Compares the cluster with the one whose backups are there.

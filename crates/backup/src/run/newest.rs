@@ -71,8 +71,8 @@ pub(super) async fn is_only_backup(
     Ok(!folders.is_empty())
 }
 
-/// The latest backups that were taken for `slot` or a later one, the latest first.
-pub(super) async fn list_scheduled_since(
+/// The latest backups of a running cluster that were started or scheduled since `slot`, the latest first.
+pub(super) async fn list_since(
     store: &Store,
     cluster: &ClusterName,
     slot: Timestamp,
@@ -80,7 +80,9 @@ pub(super) async fn list_scheduled_since(
     let mut found = Vec::new();
     for folder in list_newest_folders(store, cluster).await? {
         let Some(manifest) = read_manifest(store, &folder).await? else { continue };
-        if manifest.scheduled_for >= Some(slot) {
+        if manifest.scheduled_for >= Some(slot)
+            || manifest.started >= slot && manifest.is_of_live_cluster()
+        {
             found.push(*manifest);
         } else if manifest.scheduled_for.is_some() {
             break;

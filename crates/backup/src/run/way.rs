@@ -8,8 +8,7 @@
 use super::{
     Job, Options, Target, TargetWriter,
     deliver::{CommitProgress, Delivery, PackedFiles},
-    newest,
-    slot::{self, SlotOwner},
+    newest, slot,
 };
 use crate::{
     error::TargetError,
@@ -158,17 +157,14 @@ impl<'j> TargetRun<'_, 'j> {
         if !target.store.is_create_only() {
             self.watcher.tell(Event::MayOverwrite { repository: index });
         }
-        let begun = self.with_room(async || Ok(lease.begin(self.run_of(self.id)).await?)).await;
-        let mut slot_owner = SlotOwner::This;
-        if let Err(TargetError::Lease(LeaseError::Done { slot, .. })) = &begun {
-            slot_owner = slot::find_owner(self.job, &target.store, *slot).await;
+        let mut begun = self.with_room(async || Ok(lease.begin(self.run_of(self.id)).await?)).await;
+        if let Err(TargetError::Lease(LeaseError::Done { slot, .. })) = begun
+            && !slot::is_satisfied(self.job, &target.store, slot).await
+        {
+            begun = lease.begin_again(self.run_of(self.id)).await.map_err(TargetError::from);
         }
-        let begun = match slot_owner {
-            SlotOwner::This => begun,
-            _ => lease.begin_again(self.run_of(self.id)).await.map_err(TargetError::from),
-        };
         match begun {
-            Ok(id) => Ok(TargetWriter { index, target, repository, lease, id, slot_owner }),
+            Ok(id) => Ok(TargetWriter { index, target, repository, lease, id }),
             Err(error) => {
                 // Others need not wait until it expires; the first error is the one to tell.
                 let _ = lease.release().await;

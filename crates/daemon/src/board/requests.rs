@@ -57,6 +57,14 @@ impl StatusBoard {
         self.runners().values().for_each(|runner| runner.send_replace(()));
     }
 
+    pub(crate) fn request_backup(&self, cluster: &ClusterName, repository: &str) {
+        self.with_requests(cluster, repository, |it| {
+            it.backups += 1;
+            it.is_backup_open = true;
+        });
+        self.wake_runner(cluster);
+    }
+
     /// Requests a survey of every cluster in every repository.
     pub(crate) fn request_surveys(&self) {
         self.places().values_mut().for_each(|state| state.requests.is_survey_due = true);

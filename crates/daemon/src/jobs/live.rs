@@ -19,10 +19,9 @@ use jobs::{
     verify::{SelectError, VerifyReport, VerifyRequest, VerifyScope},
 };
 use repository::{
-    ClusterName, Manifest, Repository,
+    ClusterName, Repository,
     drills::DrillReport,
     lease::{self, Clock, Holder},
-    manifest::Source,
     prune::{PruneError, PruneOptions, PrunePlan, PruneReport, UnattendedPruner},
 };
 use settings::{AccessError, ClusterSettings, RepositorySettings, Settings};
@@ -48,18 +47,6 @@ pub struct LiveJobs {
 /// Whether the config file names no identities for the repository.
 pub(crate) fn is_keyless(settings: &Settings, repository: &RepositorySettings) -> bool {
     repository.identities.is_empty() && !settings.has_unusable_identities(&repository.name)
-}
-
-/// Whether this host took the backup, from one of the configured endpoints.
-fn is_taken_here(backup: &Manifest, cluster: &ClusterSettings) -> bool {
-    let is_configured = |endpoint: &str| {
-        cluster
-            .endpoints
-            .iter()
-            .any(|it| it.parse().is_ok_and(|it: Endpoint| it.to_string() == endpoint))
-    };
-    backup.host.as_ref().is_none_or(|host| *host == lease::this_host())
-        && !matches!(&backup.source, Source::Live { endpoint, .. } if !is_configured(endpoint))
 }
 
 /// A host with newer recipients keeps the backups for as long as it leaves no slot empty.
@@ -152,11 +139,6 @@ impl LiveJobs {
         let (settings, now) = (self.cluster(cluster)?.clone(), self.clock.now());
         let facts = reader.read(&repository, cluster, now).await.map_err(|e| Failure::from(&e))?;
         let drills = drill::read_results(&facts.drills, &repository, cluster).await;
-        // A slot that another cluster may have marked as done is tried again, which checks that.
-        let latest =
-            facts.listing.backups.iter().map(|it| &it.manifest).max_by_key(|it| it.finished);
-        let is_own =
-            latest.is_none_or(|latest| place.was_known && is_taken_here(latest, &settings));
         let place = place.clone();
         let evidence = spawn_blocking(move || {
             let expected = Expectations::configured(&settings, &place.section);
@@ -172,7 +154,6 @@ impl LiveJobs {
         self.place(name)?.superseded().insert(cluster.clone(), evidence.superseded_by);
         Ok(StoreSurvey {
             last_scheduled: claim.and_then(|claim| claim.last_scheduled),
-            is_slot_unconfirmed: !is_own,
             evidence,
             drills,
             create_only,
@@ -337,6 +318,20 @@ impl DaemonJobs for LiveJobs {
         since: Timestamp,
     ) -> BoxFuture<'a, bool> {
         self.find_passed_drill(cluster, repository, since).map(|found| found.is_some()).boxed()
+    }
+
+    fn has_backup_since<'a>(
+        &'a self,
+        cluster: &'a ClusterName,
+        repository: &'a str,
+        since: Timestamp,
+    ) -> BoxFuture<'a, Option<bool>> {
+        Box::pin(async move {
+            let (connector, endpoints) =
+                connect(self.clusters.get(cluster)?, &self.certificates).ok()?;
+            let store = &self.places.get(repository)?.store;
+            backup::has_backup_since(&connector, &endpoints, store, cluster, since).await
+        })
     }
 
     fn is_cluster_up<'a>(&'a self, cluster: &'a ClusterName) -> BoxFuture<'a, bool> {

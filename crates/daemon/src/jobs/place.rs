@@ -18,8 +18,6 @@ pub(super) struct ConfiguredRepository {
     pub(super) section: RepositorySettings,
     /// Whether no identities are configured. Unusable ones must fail a verification instead.
     pub(super) is_keyless: bool,
-    /// Whether this daemon had written to it before these settings were loaded.
-    pub(super) was_known: bool,
     pub(super) readers: BTreeMap<ClusterName, Arc<FactsReader>>,
     /// For each cluster, the backup with newer recipients that the last survey found. A capture
     /// that outlives a reload keeps seeing it.
@@ -58,7 +56,6 @@ impl ConfiguredRepository {
             name: section.name.clone(),
             section: section.clone(),
             is_keyless: is_keyless(settings, section),
-            was_known: known.id(&section.name, &address).is_some(),
             readers: own.map(|it| (it.name.clone(), reader(&it.name))).collect(),
             superseded: previous
                 .filter(|it| it.section.recipients == section.recipients)

@@ -35,7 +35,7 @@ impl ClusterRunner {
     pub(super) async fn run_surveys(&self, repository: &str) {
         let (cluster, board, clock) = (&self.plan.cluster, &self.shared.board, &self.shared.clock);
         let (mut requests, mut last) = (board.watch_requests(cluster), clock.monotonic());
-        let mut has_requested_verification = false;
+        let (mut has_requested_verification, mut compared) = (false, None);
         let has_history = self.capture.as_ref().is_some_and(|it| it.repository == repository);
         while !self.is_stopped() {
             let is_urgent = board.is_store_unreachable(cluster, repository)
@@ -55,6 +55,15 @@ impl ClusterRunner {
             }
             let survey = self.unless_stopped(self.survey(repository)).await.flatten();
             last = clock.monotonic();
+            // If the last backup is a copy's, one of this cluster reveals that before the next slot.
+            let last_backup = survey.as_ref().and_then(|it| it.evidence.last_backup);
+            if let Some(id) = last_backup.map(|it| it.name).filter(|_| left.is_zero() && !is_urgent)
+                && compared.replace(id) != Some(id)
+                && self.has_backup_since(repository, id.started()).await == Some(false)
+            {
+                tracing::warn!(%cluster, repository, backup = %id, "the last backup does not have this cluster's data; taking a backup");
+                board.request_backup(cluster, repository);
+            }
             // The next backup may be far off, or be created by another daemon.
             if let Some(newest) = survey.and_then(|survey| survey.evidence.last_backup)
                 && left.is_zero()

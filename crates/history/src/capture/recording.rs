@@ -39,6 +39,8 @@ pub(super) enum RecordingEnd {
     Diverged(String),
     /// It has to begin again at what is stored.
     Interrupted,
+    /// Another capture has started a later timeline for this cluster ID.
+    Superseded,
 }
 
 pub(super) struct Recording<'c> {

@@ -358,10 +358,7 @@ impl LiveState {
         if !self.may_hash {
             return None;
         }
-        let answer = self.connection.hash_kv(backup.etcd.revision).await.ok()?;
-        let stored = &backup.etcd.hash_kv;
-        (answer.compact_revision.max(Revision::UNSET) == stored.compact_revision)
-            .then_some(answer.hash == stored.hash)
+        backup::has_state_of(&self.connection, backup).await.ok()?
     }
 
     /// Begins after the base. If there is none yet it begins now, so that a compaction cannot overtake a slow backup.

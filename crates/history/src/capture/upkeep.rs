@@ -30,7 +30,7 @@ use tokio::{
 use units::Revision;
 
 /// The interval for a directory, and the longest pause while a base is needed.
-const SURVEY_EVERY: Duration = Duration::from_mins(1);
+pub(super) const SURVEY_EVERY: Duration = Duration::from_mins(1);
 
 /// A bucket bills for requests. Segments are not merged more often than this anyway.
 pub(super) const BUCKET_SURVEY_EVERY: Duration = Duration::from_mins(5);
@@ -179,7 +179,7 @@ impl<'c> Recording<'c> {
         let current = survey.catalog.timeline_of_cluster(&self.cluster_id.to_string());
         let Some(timeline) = current.filter(|timeline| timeline.start.id == self.timeline) else {
             capture.checked.take();
-            self.end(RecordingEnd::Interrupted);
+            self.end(current.map_or(RecordingEnd::Interrupted, |_| RecordingEnd::Superseded));
             return None;
         };
         capture.record_check(&access.repository, self.timeline);

@@ -14,6 +14,7 @@ use crate::{
 use jiff::{SignedDuration, Timestamp};
 use repository::{
     ClusterName, Repository,
+    lease::this_host,
     listing::{FallenRevision, Target},
     prune::{OrphanFate, PruneOptions, PrunePlan, PruneReport},
     retention::Policy,
@@ -239,7 +240,8 @@ async fn begin_anew(
     let cluster = one_cluster(repository, clusters.first()).await?;
     let listing = repository.backups(&cluster).await?;
     let now = Timestamp::now();
-    let id = listing.find(target, now)?.backup.id();
+    let manifest = &listing.find(target, now)?.backup.manifest;
+    let id = manifest.id;
     if !repository.may_follow_reset(&listing, id).await? {
         return Err(Failure::new(
             Exit::Usage,
@@ -253,6 +255,20 @@ async fn begin_anew(
     repository.note_began_anew(&cluster, id, by, now).await?;
     output::print_result(&format!(
         "recorded that {cluster} was reinitialised at {id}; earlier backups now count as older, regardless of revision\n"
+    ))?;
+    if listing.find_shared_name(None).is_none() {
+        return Ok(());
+    }
+    if manifest.host.as_ref().is_some_and(|host| *host != this_host()) {
+        stderr_line!("warning: {id} was not taken on this host");
+    }
+    output::print_result(&format!(
+        "the name {cluster} now belongs to {} (revision {}, keys: {}), and its retention policy \
+         prunes the earlier backups of both clusters; if that is the wrong cluster, back up the \
+         right one and repeat this command with that backup\n",
+        manifest.describe_origin(),
+        manifest.etcd.revision,
+        manifest.etcd.live_keys,
     ))
 }
 

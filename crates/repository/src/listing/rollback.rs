@@ -27,7 +27,7 @@ pub(crate) fn is_emptied(backup: &Manifest, other: &Manifest) -> bool {
 }
 
 /// Finds the first backup after each rollback.
-pub(super) fn find_rollbacks(backups: &[ListedBackup]) -> Vec<BackupId> {
+pub(crate) fn find_rollbacks(backups: &[ListedBackup]) -> Vec<BackupId> {
     let mut by_time: Vec<_> = backups
         .iter()
         .map(|backup| &backup.manifest)

@@ -7,16 +7,19 @@
 //! * its revision was bumped, as by a restore, or it has the same ID, endpoint or a common peer URL.
 //!
 //! Loopback addresses count only on the same host, and pods only in the same namespace.
+//!
+//! Copies of a cluster pass these tests. `descent.rs` detects them.
 
-use super::{Listing, is_bump};
+use super::{
+    Listing,
+    descent::{Descent, IN_USE_FOR},
+    is_bump,
+};
 use crate::{BackupId, Manifest, manifest::Source};
 use advice::{Advice, advise};
-use jiff::{SignedDuration, Timestamp};
+use jiff::Timestamp;
 use std::{fmt, net::IpAddr};
 use units::Revision;
-
-/// How long after its last backup the other cluster may still be in use.
-const IN_USE_FOR: SignedDuration = SignedDuration::from_hours(48);
 
 /// Backups of two clusters under one name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,6 +36,9 @@ impl SharedName {
     /// Compares backups in any order.
     pub fn find<'a>(manifests: impl IntoIterator<Item = &'a Manifest>) -> Option<Self> {
         let mut manifests = Vec::from_iter(manifests);
+        if let Some((latest, other)) = Descent::trace(manifests.iter().copied()).find_rival() {
+            return Some(Self { latest, other, is_concurrent: true });
+        }
         manifests.sort_by_key(|manifest| (manifest.started, manifest.id));
         let (mut clusters, mut backups) = (Vec::<Origin<'_>>::new(), Vec::new());
         for manifest in manifests {
@@ -47,8 +53,7 @@ impl SharedName {
             backups.push((manifest, known.unwrap_or(clusters.len() - 1)));
         }
         let &(latest, own) = backups.last()?;
-        let conflicts = |id| backups.iter().any(|(it, _)| it.conflicts_with == Some(id));
-        let at = backups.iter().rposition(|(it, cluster)| *cluster != own || conflicts(it.id))?;
+        let at = backups.iter().rposition(|(_, cluster)| *cluster != own)?;
         let other = backups[at].0;
         let is_interleaved = backups[..at].iter().any(|(_, cluster)| *cluster == own);
         let is_recent = latest.started.duration_since(other.started) < IN_USE_FOR;
@@ -82,15 +87,39 @@ impl fmt::Display for SharedName {
 impl Listing {
     /// Ignores the backups before a recorded reset, and those that started up to `adopted`.
     pub fn find_shared_name(&self, adopted: Option<Timestamp>) -> Option<SharedName> {
+        SharedName::find(self.list_compared(adopted))
+    }
+
+    /// The regular backups that must be kept to recognise a running copy of the cluster.
+    pub(crate) fn list_evidence_of_copies(&self, adopted: Option<Timestamp>) -> Vec<BackupId> {
+        let regular = self.list_compared(adopted).into_iter().filter(|it| !it.is_history_base());
+        Descent::trace(regular).list_evidence()
+    }
+
+    fn list_compared(&self, adopted: Option<Timestamp>) -> Vec<&Manifest> {
         let manifests = self.backups.iter().map(|backup| &backup.manifest);
-        SharedName::find(
-            manifests
-                .filter(|it| Some(it.id.started()) > adopted && !self.began_anew_after(it.started)),
-        )
+        manifests
+            .filter(|it| Some(it.id.started()) > adopted && !self.began_anew_after(it.started))
+            .collect()
     }
 }
 
 impl Manifest {
+    /// Names the cluster that the backup was taken of, for a message.
+    pub fn describe_origin(&self) -> String {
+        let peers = self.etcd.members.iter().flat_map(|member| member.peer_urls.clone());
+        format!(
+            "the cluster with the peer URLs {:?}, backed up by host {:?}",
+            Vec::from_iter(peers).join(","),
+            self.host.as_deref().unwrap_or("unknown"),
+        )
+    }
+
+    /// Files, stopped members and backups through a gRPC proxy have no reliable origin.
+    pub(super) fn has_origin(&self) -> bool {
+        self.is_of_live_cluster() && !self.etcd.members.is_empty()
+    }
+
     /// The host that the cluster ran on, if it has only loopback addresses.
     pub fn loopback_host(&self) -> Option<&str> {
         let is_remote =
@@ -112,10 +141,9 @@ struct Origin<'a> {
 }
 
 impl<'a> Origin<'a> {
-    /// Files, stopped members and backups through a gRPC proxy have no reliable origin.
     fn of(manifest: &'a Manifest) -> Option<Self> {
         let etcd = &manifest.etcd;
-        if !manifest.is_of_live_cluster() || etcd.members.is_empty() {
+        if !manifest.has_origin() {
             return None;
         }
         let peers = etcd.members.iter().flat_map(|member| &member.peer_urls);
@@ -181,23 +209,34 @@ mod tests {
     use super::*;
     use serde_json::json;
 
-    /// `text` has the endpoint, the cluster ID, a peer URL, and optional `NAME=VALUE` words.
-    fn backup(day: usize, text: &str) -> Manifest {
-        let id = |day: usize| format!("{day:020}-202611{}T094000Z", 10 + day);
+    /// One backup a day, the oldest first. Each text has the endpoint, the cluster ID, a peer URL,
+    /// and optional words: `conflict`, or `NAME=VALUE`.
+    fn daily(texts: &[impl AsRef<str>]) -> Vec<Manifest> {
+        let mut manifests: Vec<Manifest> = Vec::new();
+        for (day, text) in texts.iter().enumerate() {
+            let previous = manifests.last().map(|it| it.id);
+            manifests.push(backup(day, text.as_ref(), previous));
+        }
+        manifests
+    }
+
+    fn backup(day: usize, text: &str, previous: Option<BackupId>) -> Manifest {
         let words: Vec<_> = text.split(' ').collect();
         let value = |name: &str| words.iter().find_map(|word| word.strip_prefix(name));
-        let at = format!("2026-11-{}T09:40:00Z", 10 + day);
+        let number = |name: &str| value(name).map(|it| it.parse::<u64>().unwrap());
+        let revision =
+            number("billions=").unwrap_or(0) * 1_000_000_000 + number("at=").unwrap_or(5);
+        let at: Timestamp = format!("2026-11-{}T09:40:00Z", 10 + day).parse().unwrap();
         serde_json::from_value(json!({
-            "format": 1, "id": id(day), "cluster": "prod", "fence": 1, "tool": "a test",
+            "format": 1, "id": BackupId::new(revision, at), "cluster": "prod", "fence": 1, "tool": "a test",
             "source": {"kind": "live", "endpoint": words[0], "member_id": "1", "member_name": "m"},
-            "started": at, "finished": at, "host": value("host="),
-            "conflicts_with": value("conflict=").map(|day| id(day.parse().unwrap())),
+            "started": at, "finished": at, "host": value("host="), "previous": previous,
+            "conflicts_with": value("conflict").and(previous),
             "etcd": {
-                "cluster_id": words[1], "kubernetes_uid": value("uid="),
-                "revision": value("billions=").map_or(0, |it| it.parse::<u64>().unwrap()) * 1_000_000_000 + 5,
+                "cluster_id": words[1], "kubernetes_uid": value("uid="), "revision": revision,
                 "members": [{"id": "1", "name": "m", "peer_urls": [words[2]]}],
                 "compact_revision": 0, "hash": 1, "total_key": 1, "live_keys": 1,
-                "hash_kv": {"hash": 1, "compact_revision": 0},
+                "hash_kv": {"hash": 1, "compact_revision": 0}, "doubt": value("doubt="),
             },
             "db": {"bytes": 1, "sha256": "00"},
             "object": {"name": "db.zst", "bytes": 1, "sha256": "00"},
@@ -205,6 +244,70 @@ mod tests {
             "verification": {"at": at, "digest": true, "tree": true, "hash_kv": true},
         }))
         .unwrap()
+    }
+
+    /// Backups with the same addresses and Kubernetes UID. Each word is a revision, after a `+` for
+    /// each bump. `!` marks a conflict with the previous backup, `?` a member that was behind, and
+    /// `*` another cluster ID.
+    fn copies(words: &str) -> Vec<Manifest> {
+        let describe = |word: &str| {
+            let pick = |sign: char, text: &'static str| if word.contains(sign) { text } else { "" };
+            format!(
+                "http://x:2379 id{} peer uid=u billions={} at={} {} {}",
+                pick('*', "2"),
+                word.matches('+').count(),
+                word.trim_matches(|it: char| !it.is_ascii_digit()),
+                pick('!', "conflict"),
+                pick('?', "doubt=behind"),
+            )
+        };
+        daily(&Vec::from_iter(words.split(' ').map(describe)))
+    }
+
+    #[test]
+    fn lines_of_descent_that_alternate_are_two_clusters() {
+        for (case, backups, is_shared) in [
+            ("one cluster", "10 10 20 30", false),
+            ("members that were behind", "10 9? 20 19? 30", false),
+            ("a restore", "10 20 +10 +20", false),
+            ("two restores", "10 +10 +20 ++20 ++30", false),
+            ("two restores of one file", "10 +10 +20 +10 +30", false),
+            ("two rebuilds", "100 2 50 2 60", false),
+            ("a rebuild that passes the old revision", "100 2 50 150 200", false),
+            ("a rollback", "10 +10 +20 20 30", false),
+            ("two rollbacks", "10 +10 20 ++10 30", false),
+            ("a rollback, then a restore", "10 +10 20 ++10 ++20", false),
+            ("other data, from a rebuild or a twin", "10 20!", true),
+            ("it was a rebuild", "10 20! 30", false),
+            ("two such rebuilds", "10 20! 30 40! 50", false),
+            ("a restored copy", "10 +10 20 +20", true),
+            ("a restored copy, in changing order", "10 +10 +20 20 30 +30", true),
+            ("a restored copy that is first twice", "10 +10 20 +20 +30", true),
+            ("the copy has stopped", "10 +10 20 +20 30 40 50", false),
+            ("twins whose revisions differ", "100 50 110 60", true),
+            ("twins whose hashes differ", "10 11! 12! 13! 14", true),
+            ("idle twins", "10 10! 10! 10! 10", true),
+            ("twins with two cluster IDs", "10 20* 30 40*", true),
+        ] {
+            let found = SharedName::find(&copies(backups)).map(|it| it.is_concurrent);
+            assert_eq!(found, is_shared.then_some(true), "{case}: {backups}");
+        }
+    }
+
+    #[test]
+    fn recent_changes_of_line_are_evidence() {
+        let cases: [(&str, &[usize]); _] = [
+            ("10 20 30", &[]),
+            ("10 20 +10 +20", &[1]),
+            ("10 20 +10 +20 +30", &[]),
+            ("10 +10 20", &[0, 1]),
+            ("10 20! 30", &[0, 1]),
+        ];
+        for (backups, expected) in cases {
+            let manifests = copies(backups);
+            let expected = Vec::from_iter(expected.iter().map(|at| manifests[*at].id));
+            assert_eq!(Descent::trace(&manifests).list_evidence(), expected, "{backups}");
+        }
     }
 
     #[test]
@@ -217,8 +320,9 @@ mod tests {
         let (old, here, there) = (default(""), default("host=h1"), default("host=h2"));
         let kubeadm = "https://127.0.0.1:2379 id1 https://10.0.0.1:2380 host=h1";
         let (first, twin) = (format!("{kubeadm} uid=u1"), format!("{kubeadm} uid=u2"));
+        let [second, third, replaced] = [2, 3, 4]
+            .map(|it| format!("https://127.0.0.1:2379 id1 https://10.0.0.{it}:2380 host=h{it}"));
         let (plain, restored) = ("http://x:2379 id1 peer1", "http://y:2379 id2 peer2 billions=1");
-        // One backup a day, the oldest first.
         let cases: [(&[&str], _); _] = [
             (&[], one),
             (&[a, a], one),
@@ -234,13 +338,15 @@ mod tests {
             (&[&old, &here, &here], one),
             (&[&old, &here, &there], concurrent),
             (&[&here, &default("host=h2 billions=1")], one),
-            (&[&here, &default("host=h1 conflict=0")], concurrent),
+            (&[&here, &default("host=h1 conflict")], concurrent),
             (&["http://db:2379 cdf8 http://localhost:2380 host=h2", &here], one),
             // A copied config file has the same endpoint.
             (&[kubeadm, "https://127.0.0.1:2379 id2 https://10.0.0.2:2380 host=h2"], concurrent),
             (&[kubeadm, "https://127.0.0.1:2379 id1 https://10.0.0.2:2380 host=h2"], one),
             (&[&first, kubeadm, &twin], concurrent),
             (&[&first, "https://127.0.0.1:2379 id2 https://10.0.0.2:2380 host=h2 uid=u1"], one),
+            // Three hosts of one cluster, one of which is then replaced.
+            (&[kubeadm, &second, &third, kubeadm, &second, &replaced, kubeadm], one),
             // A restore on other hosts, and its rollback.
             (&[plain, restored], one),
             (&[plain, restored, plain], one),
@@ -248,8 +354,7 @@ mod tests {
             (&[restored, plain, restored], concurrent),
         ];
         for (backups, expected) in cases {
-            let manifests: Vec<_> =
-                backups.iter().enumerate().map(|(day, it)| backup(day, it)).collect();
+            let manifests = daily(backups);
             assert_eq!(
                 SharedName::find(&manifests).map(|it| it.is_concurrent),
                 expected,

@@ -21,6 +21,13 @@ pub(super) fn keep_other_cluster(shared: &SharedName, decisions: &mut [Retention
     }
 }
 
+/// A restored cluster may be a copy, which only the original's next backups reveal.
+pub(super) fn keep_evidence(evidence: Vec<BackupId>, decisions: &mut [RetentionDecision]) {
+    for id in evidence {
+        keep(decisions, id, RetentionReason::RecentRestore);
+    }
+}
+
 /// Hosts share the schedule, so one of them may rarely take the backup.
 pub(super) fn keep_host_files(listing: &Listing, decisions: &mut [RetentionDecision]) {
     for backup in listing.list_host_files() {
