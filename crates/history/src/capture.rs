@@ -346,7 +346,11 @@ impl Capture<'_> {
         let (store, known) = (self.job.target.store.clone(), self.repository_id.get());
         let repository =
             Repository::open_or_create_unless_known(store, now, known.map(String::as_str)).await?;
-        self.repository_id.get_or_init(|| repository.id().to_owned());
+        let id = self.repository_id.get_or_init(|| repository.id().to_owned());
+        if self.job.refuses_other_repository && id != repository.id() {
+            let url = repository.store().url().to_owned();
+            return Err(RepositoryError::Gone { url, id: id.clone(), view: None }.into());
+        }
         let was_missing = self.was_marker_missing.replace(repository.was_marker_missing());
         if repository.was_marker_missing() && !was_missing {
             (self.tell)(CaptureEvent::MarkerMissing);

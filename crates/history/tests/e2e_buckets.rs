@@ -57,6 +57,7 @@ impl Rig {
             backup_options: backup::Options { spool_dir: s3.folder().into(), ..Default::default() },
             options: CaptureOptions { segment_age, ..Default::default() },
             known_repository: None,
+            refuses_other_repository: false,
             may_prune: false,
             is_backup_pending: Default::default(),
             backup_slots: Some(Arc::new(Semaphore::new(0))),
@@ -191,6 +192,17 @@ async fn a_capture_resumes_from_its_spool_while_the_store_hangs_or_the_repositor
         faults.heal();
         rig.empty_bucket().await;
     }
+}
+
+#[tokio::test]
+async fn a_capture_that_is_bound_to_its_repository_refuses_another() {
+    let mut rig = Rig::new();
+    Repository::open_or_create(rig.job.target.store.clone(), Timestamp::now()).await.unwrap();
+    (rig.job.known_repository, rig.job.refuses_other_repository) = (Some("lost".to_owned()), true);
+    rig.restart();
+    let error = tokio::time::timeout(PATIENCE, rig.running).await.unwrap().unwrap_err();
+    assert!(error.to_string().contains("no longer exists (its ID was lost)"), "{error}");
+    assert_eq!(rig.job.target.store.list("prod/").await.unwrap(), []);
 }
 
 #[tokio::test]

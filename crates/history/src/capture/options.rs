@@ -23,6 +23,8 @@ pub struct CaptureJob {
     pub target: backup::Target,
     /// The ID of the repository that the target had before. If it is gone, none is created.
     pub known_repository: Option<String>,
+    /// Whether another repository in its place also counts as gone.
+    pub refuses_other_repository: bool,
     /// With these, bases of an encrypted repository are made without etcd too.
     pub identities: Identities,
     /// How bases are made. The spool is a folder in its `spool_dir`.
@@ -117,6 +119,7 @@ impl CaptureJob {
             endpoints,
             target,
             known_repository: None,
+            refuses_other_repository: false,
             identities: Identities::none(),
             backup_options,
             may_prune: false,

@@ -135,11 +135,8 @@ pub(super) async fn prepare_capture(
         adopt_repository(&mut job).await?;
         return Ok(job);
     };
-    match known.open(job.target.store.clone()).await {
-        Err(failure) if failure.reason != ConditionReason::StoreUnreachable => Err(failure),
-        // While the store is down, a capture resumes from its spool.
-        _ => Ok(CaptureJob { known_repository: Some(known.id), ..job }),
-    }
+    // The capture checks the repository itself, so it can resume from its spool while the store is down.
+    Ok(CaptureJob { known_repository: Some(known.id), refuses_other_repository: true, ..job })
 }
 
 impl CaptureOwner for ScheduleCapture {
