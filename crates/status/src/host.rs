@@ -110,6 +110,12 @@ impl Evidence {
         if !expected.discovers_files || is_reported {
             return;
         }
+        let (hosts, members) = (listing.list_host_files().len(), last.manifest.etcd.members.len());
+        if (1..members).contains(&hosts) {
+            self.notes.push(format!(
+                "the backups have the certificates and configuration of {hosts} of {members} members' hosts; run `lifeboat init` on the others"
+            ));
+        }
         let help = advise!(
             "run `lifeboat backup`; the daemon does that by itself up to six times an hour, but cannot see every file, so add missing paths to `include`"
         );

@@ -25,12 +25,14 @@ pub(crate) fn check_recipients(
     expected: &Expectations,
 ) -> Option<Finding> {
     let mut needed = listing.list_host_files();
+    let readable = needed.iter().filter(|it| !needs_other_key(&it.manifest, &expected.recipients));
+    let covers_members = readable.count() >= last.manifest.etcd.members.len();
     let is_own = |it: &Manifest| expected.host.as_deref().is_some_and(|host| it.has_files_of(host));
     needed.sort_by_key(|backup| !is_own(&backup.manifest));
     let mut needed = std::iter::once(last).chain(needed).map(|backup| &backup.manifest);
     let backup = needed.find(|backup| needs_other_key(backup, &expected.recipients))?;
-    // Another host may have been retired, and the cluster can be restored without its files.
-    let is_essential = backup.id == last.id() || is_own(backup);
+    // With files for every member, a further host has been retired.
+    let is_essential = backup.id == last.id() || is_own(backup) || !covers_members;
     let report = if is_essential { Finding::problem } else { Finding::warning };
     let host = backup.host.as_ref().map_or(String::new(), |host| format!(" from host {host:?}"));
     Some(report(

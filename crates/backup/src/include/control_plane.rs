@@ -123,6 +123,10 @@ fn files_of_units(root: &Path) -> Vec<PathBuf> {
     let named = lines.filter_map(|line| line.trim().strip_prefix("EnvironmentFile="));
     let mut files: Vec<_> = named.map(|path| PathBuf::from(path.trim_start_matches('-'))).collect();
     texts.extend(files.iter().map(|path| read(&below(root, path))));
+    // A drop-in that adds a flag is as necessary as the file that the flag names.
+    let own =
+        units.iter().filter_map(|unit| Some(Path::new("/").join(unit.strip_prefix(root).ok()?)));
+    files.extend(own.filter(|unit| unit.starts_with(UNIT_DIRS[0])));
     let lines = texts.iter().flat_map(|text| text.lines());
     let words = lines.filter(|line| !line.trim_start().starts_with(['#', ';']));
     let words = words.flat_map(|line| line.split([' ', '\t', '"', '\'', '\\']));
@@ -201,6 +205,7 @@ spec:
         let expected = [
             "/etc/kubernetes/manifests",
             "/etc/kubernetes/super-admin.conf",
+            "/etc/systemd/system/kube-apiserver.service",
             "/opt/enc/keys.yaml",
             "/opt/enc/policy.yaml",
             "/srv/env",
