@@ -189,7 +189,7 @@ async fn a_restored_copy_that_keeps_one_backup_is_detected_next_to_the_running_o
     for (hours, revision) in (1..).zip([700, BUMP + 700, 710, BUMP + 710]) {
         let started = days_ago(1) + jiff::SignedDuration::from_hours(hours);
         // A prune that deletes something also records the rollbacks that it has found.
-        live(&place, "c", 600, days_ago(9));
+        live(&place, "c", 600, started - jiff::SignedDuration::from_hours(200));
         ids.push(live(&place, "c", revision, started));
         ids.sort();
         let kept = after_prune(&place, json!({ "keep-last": 1 })).await;
