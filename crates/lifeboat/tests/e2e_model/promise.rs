@@ -17,8 +17,8 @@ use std::{
 };
 use testbed::{S3, SplitMix};
 
-/// The seeds of the suite. Multiples of five have three hosts.
-const SUITE_SEEDS: &str = "1,2,3,5";
+/// The seeds of the suite. Multiples of seven have three hosts.
+const SUITE_SEEDS: &str = "1,2,3,7";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Outcome {

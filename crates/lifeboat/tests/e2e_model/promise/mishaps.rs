@@ -1,6 +1,6 @@
 //! What can happen to a protected cluster, and the documented cure for each lasting fault.
 
-use super::site::{AgeKey, CONFIG, KEY_FILE, SERVICE_DIRECTORIES, Site, run_lifeboat};
+use super::site::{AgeKey, CONFIG, KEY_FILE, SERVICE_DIRECTORIES, Site, read_daemon, run_lifeboat};
 use std::process::Command;
 use testbed::{EtcdOnHosts, Host, Identity, Run, SplitMix, until};
 
@@ -380,11 +380,6 @@ fn resize_disks(host: &Host, size: &str) {
 /// A daemon that is stopped takes no request.
 fn request_backup(host: &Host) {
     host.try_ssh("systemctl kill --kill-who=main -s USR1 lifeboat");
-}
-
-fn read_daemon(host: &Host) -> Option<serde_json::Value> {
-    let status = host.try_ssh("curl -s 127.0.0.1:9812/status").stdout;
-    serde_json::from_str::<Vec<_>>(&status).ok()?.pop()
 }
 
 /// A signal would end a daemon that has not yet installed its handlers.

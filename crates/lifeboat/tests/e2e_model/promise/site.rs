@@ -65,7 +65,7 @@ pub(super) struct State {
 impl<'a> Site<'a> {
     /// Starts the hosts and etcd. The seed selects their number and the release.
     pub(super) fn start(setup: &'a Setup, s3: &'a S3, seed: u64) -> Self {
-        let hosts = Hosts::start(if seed.is_multiple_of(5) { 3 } else { 1 });
+        let hosts = Hosts::start(if seed.is_multiple_of(7) { 3 } else { 1 });
         let release = Etcd::RELEASES[usize::try_from(seed).unwrap() % Etcd::RELEASES.len()];
         let add_clock = |host: &Host| {
             host.write("/opt/clock/clock.so", fs::read(&setup.clock_library).unwrap());
@@ -171,26 +171,29 @@ impl<'a> Site<'a> {
     /// With nothing wrong, every host must come to protect the current data and its current files.
     pub(super) fn wait_until_protected(&self) {
         let revision = self.states.last().unwrap().revision;
+        let has_revision = |host| {
+            read_daemon(host).is_some_and(|it| it["history"]["latest"]["revision"] == revision)
+        };
         for host in self.members() {
-            wait_for_status(host, "protection", |status| {
+            let is_likely = || self.members().iter().any(has_revision);
+            wait_for_status(host, "protection", is_likely, |status| {
                 let cluster = read_cluster(status);
                 status.code == Some(0)
                     && cluster["restorable_until"]["revision"] == revision
                     && !has_finding(&cluster, "include_changed")
             });
+            let is_protected = reload(host);
+            let account = || format!("{:?}", read_daemon(host));
+            until("protection by the daemon", || is_protected().filter(|it| *it), account);
         }
-        self.wait_until_daemons_agree();
     }
 
-    /// After a reload, a daemon reads the repository, and must reach the verdict of `status`.
+    /// After a reload, a daemon must reach the verdict of `status`.
     pub(super) fn wait_until_daemons_agree(&self) {
         for host in self.members().iter().filter(|host| host.is_active("lifeboat")) {
-            host.ssh("systemctl reload lifeboat");
-            wait_for_status(host, "the same verdict from the daemon", |status| {
-                let metrics = host.try_ssh("curl -s 127.0.0.1:9812/metrics").stdout;
-                let line = metrics.lines().find(|line| line.starts_with("lifeboat_protected{"));
-                line.is_some_and(|line| line.ends_with(" 1") == (status.code == Some(0)))
-            });
+            let is_protected = reload(host);
+            let is_same = |status: &Run| is_protected() == Some(status.code == Some(0));
+            wait_for_status(host, "the same verdict", || is_protected().is_some(), is_same);
         }
     }
 
@@ -243,13 +246,33 @@ fn read_cluster(status: &Run) -> Value {
     serde_json::from_str::<Value>(&status.stdout).unwrap_or_default()["clusters"][0].clone()
 }
 
-fn wait_for_status(host: &Host, what: &str, holds: impl Fn(&Run) -> bool) {
-    let last = RefCell::new(String::new());
+/// The daemon's `/status`.
+pub(super) fn read_daemon(host: &Host) -> Option<Value> {
+    let status = host.try_ssh("curl -s 127.0.0.1:9812/status").stdout;
+    serde_json::from_str::<Vec<_>>(&status).ok()?.pop()
+}
+
+/// Makes the daemon read the repository. The result returns its verdict, once that is renewed.
+fn reload(host: &Host) -> impl Fn() -> Option<bool> {
+    let before = read_daemon(host).unwrap_or_default()["checked_at"].clone();
+    host.ssh("systemctl reload lifeboat");
+    move || read_daemon(host).filter(|it| it["checked_at"] != before)?["protected"].as_bool()
+}
+
+/// `status` is expensive, so it runs less often while `is_likely` is false.
+fn wait_for_status(
+    host: &Host,
+    what: &str,
+    is_likely: impl Fn() -> bool,
+    holds: impl Fn(&Run) -> bool,
+) {
+    let (last, mut attempts) = (RefCell::new(String::new()), 1_u32..);
     let check = || {
-        let status = run_status(host);
+        let status =
+            (attempts.next()?.is_multiple_of(10) || is_likely()).then(|| run_status(host))?;
         last.replace(status.to_string());
         holds(&status).then_some(())
     };
-    let daemon = || host.try_ssh("curl -s 127.0.0.1:9812/status").stdout;
-    until(&format!("{what} on {}", host.name()), check, || last.take() + &daemon());
+    let account = || format!("{}{}", last.take(), read_daemon(host).unwrap_or_default());
+    until(&format!("{what} on {}", host.name()), check, account);
 }
