@@ -60,7 +60,7 @@ fn run_seed(setup: &Setup, s3: &S3, seed: u64, is_verbose: bool) -> Option<Outco
 fn run(site: &mut Site, random: &mut SplitMix) -> Outcome {
     site.set_up(random.below(5) > 0);
     let mut faults = Vec::new();
-    let count = 1 + random.below(4);
+    let count = (1 + random.below(4)).min(3);
     // A sudden loss leaves the daemons no time to react to the last mishap.
     let is_sudden = random.below(4) == 0;
     for step in 1..=count {

@@ -1,10 +1,15 @@
 //! What can happen to a protected cluster, and the documented cure for each lasting fault.
 
-use super::site::{AgeKey, CONFIG, KEY_FILE, SERVICE_DIRECTORIES, Site, read_daemon, run_lifeboat};
+use super::site::{
+    AgeKey, CONFIG, KEY_FILE, SERVICE_DIRECTORIES, Site, install, read_daemon, run_lifeboat,
+};
 use std::process::Command;
 use testbed::{EtcdOnHosts, Host, Identity, Run, SplitMix, until};
 
 pub(super) const ENCRYPTION_CONFIG: &str = "/etc/kubernetes/enc/config.yaml";
+
+/// A daemon may be taking a backup, or have been killed while it did.
+const BACKUP: &str = "backup --wait 5m";
 
 #[derive(Clone, Copy, Debug)]
 enum Mishap {
@@ -122,7 +127,7 @@ pub(super) fn apply(site: &mut Site, random: &mut SplitMix, is_healthy: bool) ->
                 if variant {
                     host.ssh("systemctl reload lifeboat");
                 }
-                run_lifeboat(host, "backup").ok();
+                run_lifeboat(host, BACKUP).ok();
             }
             Some(Fault::UnfinishedRotation)
         }
@@ -202,7 +207,7 @@ pub(super) fn apply(site: &mut Site, random: &mut SplitMix, is_healthy: bool) ->
             site.has_clock_stepped = true;
             site.steps.push(format!("{seconds} s"));
             if variant {
-                run_lifeboat(host, "backup");
+                run_lifeboat(host, BACKUP);
             }
             Some(Fault::Clock { host: index, seconds })
         }
@@ -218,12 +223,12 @@ pub(super) fn apply(site: &mut Site, random: &mut SplitMix, is_healthy: bool) ->
             site.is_emptied = true;
             replace_data(site, |_| "true".to_owned());
             if variant {
-                run_lifeboat(&site.hosts[index], "backup");
+                run_lifeboat(&site.hosts[index], BACKUP);
             }
             Some(Fault::LostData)
         }
         Mishap::BackUpAndPrune => {
-            run_lifeboat(host, "backup").ok();
+            run_lifeboat(host, BACKUP).ok();
             run_lifeboat(host, "prune --keep-last 1").ok();
             None
         }
@@ -265,14 +270,14 @@ pub(super) fn cure(site: &mut Site, fault: &Fault) {
 
 fn back_up_everywhere(site: &Site) {
     for host in site.members() {
-        run_lifeboat(host, "backup");
+        run_lifeboat(host, BACKUP);
     }
 }
 
 /// Declares that the current data continues the cluster's backups.
 fn confirm_cluster(site: &Site) {
     let host = &site.members()[0];
-    let backup = run_lifeboat(host, "backup --json");
+    let backup = run_lifeboat(host, &format!("{BACKUP} --json"));
     if backup.code == Some(0) {
         let name = backup.json()["results"][0]["name"].as_str().unwrap().to_owned();
         run_lifeboat(host, &format!("prune --began-anew {name}"));
@@ -297,7 +302,7 @@ fn adopt_current_key(site: &Site, index: usize, redirection: &str) {
 
 /// Starts another etcd, and Lifeboat on it with a copy of a member's `/etc/lifeboat`.
 fn start_other_cluster(site: &mut Site, index: usize, writes: u32, has_daemon: bool) {
-    site.hosts.add().install_lifeboat();
+    install(site.hosts.add());
     let (original, other) = (&site.hosts[index], site.hosts.last().unwrap());
     let client = EtcdOnHosts::builder(site.release).start(std::slice::from_ref(other));
     (0..writes).for_each(|number| client.client().put(&format!("/other/{number}"), "value"));
@@ -310,7 +315,7 @@ fn start_other_cluster(site: &mut Site, index: usize, writes: u32, has_daemon: b
         let has_backup = || Some(read_daemon(other)?["backups_made"].as_u64()?).filter(|n| *n > 0);
         until("a backup of the other cluster", has_backup, || other.journal("lifeboat"));
     } else {
-        other.ssh("lifeboat backup");
+        other.ssh(&format!("lifeboat {BACKUP}"));
     }
 }
 

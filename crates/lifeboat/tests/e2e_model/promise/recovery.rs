@@ -2,7 +2,7 @@
 
 use super::{
     mishaps::{ENCRYPTION_CONFIG, choose},
-    site::{KEY_FILE, SERVICE_DIRECTORIES, Site, export_credentials, has_finding},
+    site::{KEY_FILE, SERVICE_DIRECTORIES, Site, export_credentials, has_finding, install},
 };
 use jiff::Timestamp;
 use serde_json::Value;
@@ -19,7 +19,7 @@ pub(super) fn recover_and_check(site: &Site, verdicts: &[Option<Value>], random:
     for (index, host) in site.members().iter().enumerate() {
         if protected.contains(&index) {
             site.hosts.replace(index);
-            host.install_lifeboat();
+            install(host);
         } else {
             host.ssh(&format!(
                 "systemctl kill -s KILL etcd; systemctl stop etcd && rm -r {}/* && \

@@ -107,7 +107,7 @@ impl<'a> Site<'a> {
 
         let (repo, credentials) = (self.repository(), export_credentials());
         for host in self.members() {
-            host.install_lifeboat();
+            install(host);
             host.write("/srv/old.db", fs::read(&snapshot).unwrap());
             host.write("/srv/key.txt", &self.keys[0].file);
             let key = match has_private_key {
@@ -118,7 +118,7 @@ impl<'a> Site<'a> {
                 "set -e; {credentials}
                  for dir in {SERVICE_DIRECTORIES}; do mount -m -t tmpfs -o size=1g none $dir; done
                  lifeboat init --yes --no-service --repo '{repo}' --cluster prod {key}
-                 sed -i 's/^    history:$/&\\n      segment-age: 1s/' {CONFIG}
+                 sed -i 's/^    history:$/&\\n      segment-age: 2s/' {CONFIG}
                  lifeboat init --yes"
             ));
         }
@@ -222,6 +222,15 @@ impl<'a> Site<'a> {
         }
         text
     }
+}
+
+/// The test build takes long to parse the system's root certificates, so only one remains.
+pub(super) fn install(host: &Host) {
+    host.install_lifeboat();
+    host.ssh(
+        "first=$(sed /END/q /etc/ssl/certs/ca-certificates.crt) && mount -t tmpfs none /etc/ssl/certs &&
+         echo \"$first\" >/etc/ssl/certs/ca-certificates.crt",
+    );
 }
 
 /// Runs `lifeboat` on a member's host, with that host's clock.
