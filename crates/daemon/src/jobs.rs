@@ -6,7 +6,6 @@ mod progress;
 mod watching;
 
 pub use live::LiveJobs;
-pub(crate) use live::is_keyless;
 pub use progress::{BackupProgress, TargetEnd};
 
 use futures::future::BoxFuture;

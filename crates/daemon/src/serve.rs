@@ -8,7 +8,7 @@ use crate::{
     console::{ConsoleServer, Site, describe_repositories},
     hooks::Hooks,
     http::{Access, HttpError, Server},
-    jobs::{DaemonJobs, LiveJobs, is_keyless},
+    jobs::{DaemonJobs, LiveJobs},
     logs::start_logging,
     runner::{ClusterPlan, ClusterRunner, RunnerContext, RunnerDirective},
 };
@@ -306,7 +306,7 @@ impl Daemon {
                     verify_interval: expected.verify.as_ref().and_then(|it| it.period(now)),
                     drill_interval: expected.drill.as_ref().and_then(|it| it.period(now)),
                     is_keyless: !repository.recipients.is_empty()
-                        && is_keyless(&self.settings, repository),
+                        && self.settings.configured_identities(repository).is_empty(),
                     // One is kept even where none is asked for.
                     min_backups: retention.map(|policy| policy.min_backups.max(1)),
                     prunes: cluster.prune,

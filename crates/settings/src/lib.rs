@@ -108,6 +108,9 @@ pub struct Settings {
     /// Unusable files that [`Settings::load_for_daemon`] accepted.
     #[serde(skip)]
     tolerated: Vec<Problem>,
+    /// The identities that it dropped, by repository.
+    #[serde(skip)]
+    unusable_identities: BTreeMap<String, Vec<PathBuf>>,
     #[serde(skip)]
     inheritance: Inheritance,
 }
@@ -561,16 +564,20 @@ impl Settings {
                 );
                 settings.tolerated.retain(|problem| problem.at != at);
                 settings.tolerated.push(Problem { at, what, line: None });
-                repository.identities.clear();
+                let dropped = std::mem::take(&mut repository.identities);
+                settings.unusable_identities.insert(repository.name.clone(), dropped);
             }
         }
         Ok(settings)
     }
 
-    /// Whether [`load_for_daemon`](Self::load_for_daemon) dropped a repository's identities.
-    pub fn has_unusable_identities(&self, repository: &str) -> bool {
-        let at = format!("repositories.{repository}.identities");
-        self.tolerated.iter().any(|problem| problem.at == at)
+    /// A repository's identities as the file has them, also if
+    /// [`load_for_daemon`](Self::load_for_daemon) has dropped them.
+    pub fn configured_identities<'a>(
+        &'a self,
+        repository: &'a RepositorySettings,
+    ) -> &'a [PathBuf] {
+        self.unusable_identities.get(&repository.name).unwrap_or(&repository.identities)
     }
 
     /// What the daemon logs after loading: unusable files, and settings that may be mistakes.

@@ -24,7 +24,7 @@ use repository::{
     lease::{self, Clock, Holder},
     prune::{PruneError, PruneOptions, PrunePlan, PruneReport, UnattendedPruner},
 };
-use settings::{AccessError, ClusterSettings, RepositorySettings, Settings};
+use settings::{AccessError, ClusterSettings, Settings};
 use status::{Evidence, Expectations};
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
 use tokio::{
@@ -42,11 +42,6 @@ pub struct LiveJobs {
     pruner: UnattendedPruner,
     interrupt: watch::Sender<bool>,
     certificates: TlsRenewal,
-}
-
-/// Whether the config file names no identities for the repository.
-pub(crate) fn is_keyless(settings: &Settings, repository: &RepositorySettings) -> bool {
-    repository.identities.is_empty() && !settings.has_unusable_identities(&repository.name)
 }
 
 /// A host with newer recipients keeps the backups for as long as it leaves no slot empty.
@@ -216,7 +211,7 @@ impl LiveJobs {
         // The first backup will make it one; until then nothing is there to be wrong.
         let Some(repository) = self.open(name).await? else { return Ok(VerifyReport::default()) };
         let request = VerifyRequest {
-            allow_checksums_only: place.is_keyless,
+            allow_checksums_only: place.section.identities.is_empty(),
             ..VerifyRequest::new(&repository, cluster, &self.spool, scope)
         };
         let report = request.run(&place.identities).await.map_err(|error| Failure::from(&error))?;

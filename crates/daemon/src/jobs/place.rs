@@ -1,6 +1,5 @@
 //! A repository of the config file, and what the daemon remembers about it.
 
-use super::is_keyless;
 use crate::known::KnownRepositories;
 use jobs::Failure;
 use repository::{BackupId, ClusterName, Repository, RepositoryError};
@@ -15,9 +14,8 @@ use stores::WhileWaiting;
 
 pub(super) struct ConfiguredRepository {
     pub(super) name: String,
+    /// It includes unusable identities, which must fail a verification and the verdict.
     pub(super) section: RepositorySettings,
-    /// Whether no identities are configured. Unusable ones must fail a verification instead.
-    pub(super) is_keyless: bool,
     pub(super) readers: BTreeMap<ClusterName, Arc<FactsReader>>,
     /// For each cluster, the backup with newer recipients that the last survey found. A capture
     /// that outlives a reload keeps seeing it.
@@ -54,8 +52,10 @@ impl ConfiguredRepository {
             |name| previous.and_then(|it| it.readers.get(name).cloned()).unwrap_or_default();
         Ok(Self {
             name: section.name.clone(),
-            section: section.clone(),
-            is_keyless: is_keyless(settings, section),
+            section: RepositorySettings {
+                identities: settings.configured_identities(section).to_vec(),
+                ..section.clone()
+            },
             readers: own.map(|it| (it.name.clone(), reader(&it.name))).collect(),
             superseded: previous
                 .filter(|it| it.section.recipients == section.recipients)

@@ -120,6 +120,9 @@ fn the_first_backup_is_the_base_and_requested_backups_are_verified_without_a_key
     daemon.wait_for_metric("lifeboat_config_reloads_total 3");
     daemon.signal("USR1");
     wait_for_status(&daemon, "the missing key", |it| has(&it["error"], "cannot decrypt"));
+    wait_for_status(&daemon, "its finding", |it| {
+        it["attention"].to_string().contains("key_missing")
+    });
     daemon.stop();
 }
 
