@@ -8,7 +8,10 @@ use advice::{Explain, FailureKind, advise};
 use etcd_live::one_line;
 use futures::{StreamExt, future::join_all, stream};
 use jiff::Timestamp;
-use repository::{ClusterName, Repository, RepositoryError, lease::read_current_claim};
+use repository::{
+    ClusterName, Repository, RepositoryError,
+    lease::{LeaseError, read_current_claim},
+};
 use settings::{ClusterSettings, RepositoryAccess, RepositorySettings, Settings};
 use std::time::Duration;
 use stores::{Store, WhileWaiting};
@@ -223,7 +226,17 @@ impl StatusReader<'_> {
         {
             return None;
         }
-        Some(source.judge(&facts, self.options.stale_after))
+        let mut status = source.judge(&facts, self.options.stale_after);
+        // No backup can be taken while the lease is invalid, so the daemon reports that too.
+        if !is_discovered
+            && let Err(error @ LeaseError::Malformed { .. }) =
+                read_current_claim(repository.store(), name).await
+        {
+            let kind = FindingKind::RepositoryError;
+            status.attention.insert(0, Finding::problem(kind, one_line(&error), error.advice()));
+            status.protected = false;
+        }
+        Some(status)
     }
 }
 

@@ -49,6 +49,10 @@ http: {{listen: '127.0.0.1:0'}}
 
     let stale = status(&["--json", "--stale-after", "0s"]).code_is(1).json();
     assert_eq!(stale["clusters"][0]["attention"][0]["kind"], "backup_stale");
+    let lease = disk.join("c/writer/00000000000000000999.json");
+    std::fs::write(&lease, "{").unwrap();
+    assert!(status(&[]).code_is(1).stdout.contains("not a valid writer lease"));
+    std::fs::remove_file(lease).unwrap();
     let last = line["last_backup"]["name"].as_str().unwrap();
     std::fs::remove_file(disk.join(format!("c/snapshots/{last}/db.zst"))).unwrap();
     assert!(status(&[]).code_is(3).stdout.contains("db.zst is missing"));
