@@ -32,6 +32,7 @@ pub(crate) mod rollback;
 mod shared_name;
 mod window;
 
+pub(crate) use descent::IN_USE_FOR;
 pub use files::{FoundFiles, find_host_address};
 pub use find::{FindError, FoundBackup, Target, UnfitReason};
 pub use order::{FallenRevision, Timeline};

@@ -6,7 +6,10 @@
 //! **Invariant:** the order only ranks a host's own recipients. Nothing is ever encrypted to a key
 //! from it, because whoever can write to the store could add one.
 
-use crate::{Manifest, listing::Listing};
+use crate::{
+    BackupId, Manifest,
+    listing::{IN_USE_FOR, Listing},
+};
 use jiff::Timestamp;
 use std::{
     cmp::{Ordering, Reverse},
@@ -26,6 +29,12 @@ impl Manifest {
         if self.key_order.is_empty() { self.recipients() } else { &self.key_order[..] }
     }
 
+    /// Whether there was a sign of another cluster in the two days up to the previous backup.
+    fn may_share_name(&self) -> bool {
+        let previous = self.previous.map_or(self.started, BackupId::started);
+        self.other_cluster.is_some_and(|id| previous.duration_since(id.started()) < IN_USE_FOR)
+    }
+
     /// Continues the order of the `last` backup. Only recipients from a config file are added: a
     /// single backup for another key is not a rotation.
     pub fn inherit_key_order(&mut self, last: &Self, is_configured: bool) {
@@ -43,7 +52,7 @@ impl Manifest {
     /// them. `None` if they cannot be compared.
     pub fn compare_keys(&self, own: &[String]) -> Option<Ordering> {
         // Another cluster's keys must not stop this cluster's backups.
-        if own.is_empty() || self.recipients().is_empty() || self.other_cluster.is_some() {
+        if own.is_empty() || self.recipients().is_empty() || self.may_share_name() {
             return None;
         }
         let rank = |keys: &[String]| self.list_used_keys().iter().rposition(|it| keys.contains(it));
@@ -79,7 +88,6 @@ impl Listing {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::BackupId;
     use serde_json::json;
 
     fn keys(letters: &str) -> Vec<String> {
@@ -151,5 +159,7 @@ mod tests {
         assert!(!last.supersedes("b", &old, Timestamp::MAX));
         last.other_cluster = Some(last.id);
         assert!(!last.supersedes("b", &old, last.finished));
+        last.other_cluster = Some(BackupId::new(1, last.started - IN_USE_FOR));
+        assert!(last.supersedes("b", &old, last.finished));
     }
 }

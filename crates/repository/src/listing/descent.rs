@@ -15,7 +15,7 @@ use crate::{BackupId, Manifest};
 use jiff::SignedDuration;
 
 /// How long after its last backup another cluster or line may still be in use.
-pub(super) const IN_USE_FOR: SignedDuration = SignedDuration::from_hours(48);
+pub(crate) const IN_USE_FOR: SignedDuration = SignedDuration::from_hours(48);
 
 /// Backups with the number of their line, the oldest first.
 pub(super) struct Descent<'a>(Vec<(&'a Manifest, usize)>);
