@@ -20,6 +20,7 @@ mod recording;
 mod resume;
 mod samples;
 mod shared_name;
+mod shared_timeline;
 mod spool;
 mod upkeep;
 mod watcher;

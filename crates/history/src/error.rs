@@ -135,6 +135,14 @@ impl HistoryError {
     }
 }
 
+impl HistoryError {
+    /// Whether two segments differ, as opposed to a segment and a backup.
+    pub(crate) fn is_between_segments(&self) -> bool {
+        matches!(self, Self::Conflict { first, second, .. }
+            if first.starts_with("segment ") && second.starts_with("segment "))
+    }
+}
+
 impl Explain for HistoryError {
     fn kind(&self) -> FailureKind {
         self.explain().0

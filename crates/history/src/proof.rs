@@ -123,7 +123,7 @@ impl HistoryAccess {
             let is_newest = next.is_none() && newest == Some(last);
             if !revisions.is_empty() && (options.again || is_newest || !is_judged) {
                 let findings = self
-                    .prove_interval(timeline, base, next, revisions, &mut report.warnings)
+                    .prove_interval(timeline, base, next, revisions, options, &mut report.warnings)
                     .await;
                 let is_sound = findings.as_ref().is_ok_and(|findings| {
                     !findings.iter().any(|(_, outcome)| matches!(outcome, ProofOutcome::Damaged(_)))
@@ -225,6 +225,7 @@ impl HistoryAccess {
         base: &Manifest,
         next: Option<&Manifest>,
         revisions: RevisionRange,
+        options: ProofOptions,
         warnings: &mut Vec<String>,
     ) -> Result<Findings, HistoryError> {
         let source = SegmentSource::All(timeline);
@@ -237,6 +238,15 @@ impl HistoryAccess {
                 return Ok(vec![(missing, ProofOutcome::Damaged(why))]);
             }
             Err(error @ HistoryError::Conflict { revision, .. }) => {
+                if options.record
+                    && error.is_between_segments()
+                    && let Err(failure) =
+                        self.repository.note_shared_timeline(&self.cluster, timeline.start.id).await
+                {
+                    warnings.push(format!(
+                        "cannot save the verification results in the repository: {failure}"
+                    ));
+                }
                 let last = revision.max(revisions.first());
                 return Ok(vec![(
                     RevisionRange { after: Revision(last.0 - 1), last },

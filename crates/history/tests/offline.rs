@@ -323,6 +323,8 @@ async fn segments_that_differ_are_both_named() {
     );
     assert_eq!(archive.verify().await, ["damaged revision 430"]);
     assert_eq!(archive.reach("latest").await, 429);
+    let catalog = archive.access.repository.history(&archive.access.cluster).await.unwrap();
+    assert_eq!(catalog.shared, [catalog.timelines[0].start.id]);
 }
 
 #[tokio::test]

@@ -23,6 +23,7 @@ mod rekey;
 mod retention;
 mod rewrite;
 mod segment_name;
+mod shared;
 mod status;
 mod succession;
 mod summary;

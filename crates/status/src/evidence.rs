@@ -159,7 +159,8 @@ impl Evidence {
             .is_some_and(|(host, slot)| last.manifest.supersedes(host, own, slot));
         evidence.superseded_by = is_superseded.then_some(last.id());
         let findings = &mut evidence.findings;
-        findings.extend(backups::check_name(listing, expected));
+        let shared = [backups::check_name(listing, expected), history::check_writers(facts)];
+        findings.extend(shared.into_iter().flatten().min_by_key(|finding| finding.severity));
         let mismatches = [
             keys::check_rotation(listing, is_superseded, expected),
             keys::check_recipients(listing, last, expected),

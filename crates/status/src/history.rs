@@ -73,6 +73,21 @@ fn check_lost_segments(current: &TimelineHistory, listing: &Listing) -> Option<F
     })
 }
 
+/// Checks that the latest history was written by one cluster.
+pub(crate) fn check_writers(facts: &ClusterFacts) -> Option<Finding> {
+    let timeline = facts.catalog.find_shared_timeline(&facts.listing)?;
+    let message = format!(
+        "timeline {} has data from two clusters, probably from a clone, so a restore may fail or \
+         return the wrong data",
+        timeline.number
+    );
+    let help = advise!(
+        "stop or rename the other cluster; then, on this one, run `lifeboat backup` and \
+         `lifeboat prune --began-anew BACKUP`, and wait up to five minutes"
+    );
+    Some(Finding::problem(FindingKind::ClusterNameShared, message, help))
+}
+
 fn advise_new_base() -> Advice {
     advise!("run `lifeboat backup` to create a base, and check the capture's log")
 }

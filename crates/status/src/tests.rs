@@ -409,6 +409,23 @@ async fn damaged_history_is_a_problem_only_until_a_base_covers_it() {
 }
 
 #[tokio::test]
+async fn a_timeline_of_two_clusters_is_a_problem_until_another_has_the_latest_point() {
+    let (stored, prod) = (Stored::new().await, "prod".parse().unwrap());
+    let timeline = stored.timeline(1, HOUR);
+    stored.backup(10, HOUR);
+    stored.segment(timeline, [10, 30], [HOUR, 2]);
+    stored.segment(timeline, [10, 20], [HOUR, 1]);
+    assert_eq!(stored.findings(HISTORY).await, OK, "segments may overlap");
+    stored.repository.note_shared_timeline(&prod, timeline).await.unwrap();
+    assert_eq!(stored.findings(HISTORY).await, ["cluster_name_shared"]);
+    let confirmed = stored.backup(20, 1);
+    stored.repository.note_began_anew(&prod, confirmed, None, before(1)).await.unwrap();
+    assert_eq!(stored.findings(HISTORY).await, ["cluster_name_shared"]);
+    stored.segment(stored.timeline(2, 1), [20, 21], [0, 0]);
+    assert_eq!(stored.findings(HISTORY).await, OK);
+}
+
+#[tokio::test]
 async fn a_missing_segment_that_a_verification_found_is_a_problem_until_it_is_cured() {
     for is_filled in [true, false] {
         let stored = Stored::new().await;

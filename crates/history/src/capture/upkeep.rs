@@ -16,8 +16,8 @@ use jiff::Timestamp;
 use repository::{
     RepositoryError,
     history::{
-        HistoryCatalog, HistoryStatus, HistorySurvey, HistorySurveyor, RevisionRange, SurveyDetail,
-        TimelineHistory, TimelineStart,
+        HistoryCatalog, HistoryStatus, HistorySurvey, HistorySurveyor, RevisionRange, SegmentName,
+        SurveyDetail, TimelineHistory, TimelineStart,
     },
     listing::Listing,
 };
@@ -73,6 +73,8 @@ struct UpkeepState<'j> {
     merging: Option<(bool, Instant)>,
     tried_gaps: BTreeSet<RevisionRange>,
     has_made_base: bool,
+    /// The segments that were last found to be of one cluster.
+    compared: Vec<SegmentName>,
     /// A backup slot that was awaited. It is valid for the next round only.
     slot: Option<SemaphorePermit<'j>>,
 }
@@ -184,6 +186,9 @@ impl<'c> Recording<'c> {
         };
         capture.record_check(&access.repository, self.timeline);
         capture.reclaim_orphans(&survey.catalog).await;
+        let checking = self.check_writers(&access, &survey.catalog, timeline, &mut state.compared);
+        let checked = self.unless_ended(Box::pin(checking)).await?;
+        capture.report(CaptureActivity::List, checked);
         if let Some(need) = self.find_base_need(timeline, survey.listing) {
             if was_backup_pending || self.is_backup_pending() {
                 return Some(NextRound::AfterBackup);

@@ -2,7 +2,8 @@
 
 use super::{
     BLOCK_BYTES_MAX, Block, BlockError, Mark, RevisionRange, SegmentName, Standing, TimelineId,
-    TimelineStart, names::HistoryNames, read_blocks, succession::sort_by_last_live,
+    TimelineStart, names::HistoryNames, read_blocks, shared::parse_note,
+    succession::sort_by_last_live,
 };
 use crate::{
     ClusterName, Repository, RepositoryError,
@@ -32,6 +33,8 @@ pub struct HistoryCatalog {
     pub unreadable: Vec<RepositoryError>,
     /// Timelines that have segments but no stored description.
     pub undescribed: Vec<TimelineId>,
+    /// Timelines that were found to have data from two clusters.
+    pub shared: Vec<TimelineId>,
     /// The number that the next timeline gets.
     pub next_number: u32,
 }
@@ -246,7 +249,7 @@ impl TimelineHistory {
 }
 
 impl HistoryCatalog {
-    /// Replaces the segments and verdicts of each timeline.
+    /// Replaces the segments, verdicts and notes of each timeline.
     pub(super) fn with_names(mut self, names: &HistoryNames) -> Self {
         for timeline in &mut self.timelines {
             let id = timeline.start.id;
@@ -255,6 +258,7 @@ impl HistoryCatalog {
             timeline.segments = segments.copied().collect();
             timeline.verdicts = verdicts.map(|(_, verdict)| *verdict).collect();
         }
+        self.shared = names.others.iter().filter_map(|it| parse_note(&it.path)).collect();
         sort_by_last_live(&mut self.timelines, Timestamp::now());
         self
     }
@@ -338,7 +342,9 @@ impl Repository {
         });
         let marks = marks.into_iter().filter_map(|(name, mark)| Some((name.parse().ok()?, mark)));
         let (timelines, marks) = (timelines.collect(), marks.collect());
-        let catalog = HistoryCatalog { timelines, marks, unreadable, undescribed, next_number };
+        let shared = Vec::new();
+        let catalog =
+            HistoryCatalog { timelines, marks, unreadable, undescribed, shared, next_number };
         Ok(catalog.with_names(names))
     }
 

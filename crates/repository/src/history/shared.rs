@@ -1,0 +1,59 @@
+//! History that two clusters have written under one name.
+//!
+//! A clone has the cluster ID and the past of its original, so both captures resume one timeline.
+//! A capture or a verification that notices this stores `timelines/<timeline>.shared`. Every
+//! listing shows the note, and earlier releases ignore it.
+
+use super::{HistoryCatalog, TimelineHistory, TimelineId, find_latest};
+use crate::{
+    ClusterName, Repository, RepositoryError,
+    layout::history_folder,
+    listing::Listing,
+    repository::{FORMAT, accept_existing, create_json},
+};
+use jiff::SignedDuration;
+
+const NOTE_SUFFIX: &str = ".shared";
+
+/// A capture that has stored nothing for this long is not running.
+const STOPPED_AFTER: SignedDuration = SignedDuration::from_mins(15);
+
+pub(super) fn parse_note(path: &str) -> Option<TimelineId> {
+    TimelineId::from_name(path.strip_suffix(NOTE_SUFFIX)?.rsplit_once('/')?.1)
+}
+
+impl Repository {
+    /// Records that the timeline has data from two clusters. Repeating it is not an error.
+    pub async fn note_shared_timeline(
+        &self,
+        cluster: &ClusterName,
+        timeline: TimelineId,
+    ) -> Result<(), RepositoryError> {
+        let path = format!("{}timelines/{timeline}{NOTE_SUFFIX}", history_folder(cluster));
+        let note = serde_json::json!({"format": FORMAT});
+        Ok(create_json(self.store(), &path, &note).await.or_else(accept_existing)?)
+    }
+}
+
+impl HistoryCatalog {
+    /// Finds a timeline with data from two clusters that is the current one, or that has the latest
+    /// point. Once its captures have stopped, a confirmed backup replaces it.
+    pub fn find_shared_timeline(&self, listing: &Listing) -> Option<TimelineId> {
+        if self.shared.is_empty() {
+            return None;
+        }
+        let stretches = self.stretches(listing);
+        let current = self.timelines.last().filter(|last| last.superseded.is_none());
+        let latest = find_latest(&stretches).map(|stretch| stretch.timeline);
+        let is_replaced = |timeline: &TimelineHistory| {
+            let stopped = timeline.last_live().checked_add(STOPPED_AFTER);
+            stopped.is_ok_and(|stopped| listing.began_anew_after(stopped))
+        };
+        for timeline in [current, latest].into_iter().flatten() {
+            if self.shared.contains(&timeline.start.id) && !is_replaced(timeline) {
+                return Some(timeline.start.id);
+            }
+        }
+        None
+    }
+}
