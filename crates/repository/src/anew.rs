@@ -27,7 +27,7 @@ struct AnewNote {
 
 impl Repository {
     /// Whether a backup can be the first after a reset: an earlier backup or history has a higher
-    /// revision, another cluster has backups under the name, or a reset or rollback is already known there.
+    /// revision, another cluster has backups or history under the name, or a reset or rollback is already known there.
     pub async fn may_follow_reset(
         &self,
         listing: &Listing,
@@ -44,6 +44,9 @@ impl Repository {
             return Ok(true);
         }
         let (manifest, history) = (&found.backup.manifest, self.history(&listing.cluster).await?);
+        if history.find_shared_timeline(listing).is_some() {
+            return Ok(true);
+        }
         let mut ends = history.timelines.iter().filter_map(|timeline| timeline.last_segment());
         Ok(ends
             .any(|end| end.until < manifest.started && end.revisions.last > manifest.etcd.revision))

@@ -421,8 +421,18 @@ async fn a_timeline_of_two_clusters_is_a_problem_until_another_has_the_latest_po
     let confirmed = stored.backup(20, 1);
     stored.repository.note_began_anew(&prod, confirmed, None, before(1)).await.unwrap();
     assert_eq!(stored.findings(HISTORY).await, ["cluster_name_shared"]);
-    stored.segment(stored.timeline(2, 1), [20, 21], [0, 0]);
+    let next = stored.timeline(2, 1);
+    stored.segment(next, [20, 21], [0, 0]);
     assert_eq!(stored.findings(HISTORY).await, OK);
+
+    stored.repository.note_shared_timeline(&prod, next).await.unwrap();
+    let facts = read_facts(&stored.repository, &prod).await.unwrap();
+    for (left, now, start) in
+        [(timeline, 0, Some(before(1))), (timeline, -HOUR, None), (next, 0, None)]
+    {
+        let found = facts.catalog.find_confirmation(left, &facts.listing, before(now));
+        assert_eq!(found, start, "{left} {now}");
+    }
 }
 
 #[tokio::test]

@@ -166,6 +166,13 @@ impl Capture<'_> {
                             .to_owned()
                     }
                     (None, _) => format!("the cluster has the new id {}", live.header.cluster_id),
+                    (Some(timeline), _)
+                        if catalog
+                            .find_confirmation(timeline.start.id, &listing, live.time)
+                            .is_some() =>
+                    {
+                        "the previous timeline has data from two clusters".to_owned()
+                    }
                     (Some(timeline), Some((id, reason))) if timeline.start.id == *id => {
                         reason.clone()
                     }
@@ -202,6 +209,9 @@ impl Capture<'_> {
             return Ok(None);
         };
         let Some(timeline) = catalog.timeline_of_cluster(&id) else { return Ok(None) };
+        if catalog.shared.contains(&timeline.start.id) {
+            return Ok(None);
+        }
         let listing = repository.backups(cluster).await?;
         let base = timeline.bases(&listing).pop().map(|base| &base.manifest);
         if live.find_divergence(timeline, base, &catalog, &listing).await.is_some() {
@@ -268,9 +278,13 @@ impl Capture<'_> {
             }
             _ => None,
         };
+        // As a base of the previous timeline, a confirmed backup would make this one look set back.
+        let confirmed = catalog
+            .timeline_of_cluster(&cluster_id)
+            .and_then(|previous| catalog.find_confirmation(previous.start.id, listing, live.time));
         let start = TimelineStart::new(
             catalog.next_number,
-            base.map_or(live.time, |base| base.started.min(live.time)),
+            base.map_or(confirmed.unwrap_or(live.time), |base| base.started.min(live.time)),
             cluster_id,
             reason,
         );

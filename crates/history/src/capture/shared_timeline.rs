@@ -3,6 +3,7 @@
 
 use super::recording::Recording;
 use crate::{HistoryAccess, HistoryError};
+use jiff::Timestamp;
 use repository::history::{HistoryCatalog, SegmentName, TimelineHistory};
 use std::collections::BTreeSet;
 use units::Revision;
@@ -11,25 +12,29 @@ use units::Revision;
 const COMPARED_MAX: usize = 4;
 
 impl Recording<'_> {
-    /// Stores a note if the timeline has data from another cluster. `compared` has the segments
-    /// that need not be read again.
+    /// Stores a note if the timeline has data from another cluster. Returns true if it also has to
+    /// be left, because a backup was confirmed. `compared` has the segments that were already read.
     pub(super) async fn check_writers(
         &self,
         access: &HistoryAccess,
         catalog: &HistoryCatalog,
         timeline: &TimelineHistory,
         compared: &mut Vec<SegmentName>,
-    ) -> Result<(), HistoryError> {
-        let Some(end) = timeline.last_segment().map(|last| last.revisions.last) else {
-            return Ok(());
-        };
-        if !catalog.shared.contains(&self.timeline)
+    ) -> Result<bool, HistoryError> {
+        let HistoryAccess { repository, cluster, .. } = access;
+        if catalog.shared.contains(&self.timeline) {
+            // A survey reuses its listing while the backups are unchanged, and can lack the note.
+            let listing = repository.backups(cluster).await?;
+            let confirmed = catalog.find_confirmation(self.timeline, &listing, Timestamp::now());
+            return Ok(confirmed.is_some());
+        }
+        if let Some(end) = timeline.last_segment().map(|last| last.revisions.last)
             && (self.lacks_revision(end).await
                 || ends_differ(access, timeline, end, compared).await)
         {
-            access.repository.note_shared_timeline(&access.cluster, self.timeline).await?;
+            repository.note_shared_timeline(cluster, self.timeline).await?;
         }
-        Ok(())
+        Ok(false)
     }
 
     /// Returns true if the cluster has not reached a revision that is already stored. The read is

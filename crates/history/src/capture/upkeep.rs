@@ -188,7 +188,11 @@ impl<'c> Recording<'c> {
         capture.reclaim_orphans(&survey.catalog).await;
         let checking = self.check_writers(&access, &survey.catalog, timeline, &mut state.compared);
         let checked = self.unless_ended(Box::pin(checking)).await?;
-        capture.report(CaptureActivity::List, checked);
+        if capture.report(CaptureActivity::List, checked) == Some(true) {
+            capture.checked.take();
+            self.end(RecordingEnd::Interrupted);
+            return None;
+        }
         if let Some(need) = self.find_base_need(timeline, survey.listing) {
             if was_backup_pending || self.is_backup_pending() {
                 return Some(NextRound::AfterBackup);

@@ -4,19 +4,22 @@
 //! A capture or a verification that notices this stores `timelines/<timeline>.shared`. Every
 //! listing shows the note, and earlier releases ignore it.
 
-use super::{HistoryCatalog, TimelineHistory, TimelineId, find_latest};
+use super::{BASE_SKEW_MAX, HistoryCatalog, TimelineHistory, TimelineId, find_latest};
 use crate::{
     ClusterName, Repository, RepositoryError,
     layout::history_folder,
     listing::Listing,
     repository::{FORMAT, accept_existing, create_json},
 };
-use jiff::SignedDuration;
+use jiff::{SignedDuration, Timestamp};
 
 const NOTE_SUFFIX: &str = ".shared";
 
 /// A capture that has stored nothing for this long is not running.
 const STOPPED_AFTER: SignedDuration = SignedDuration::from_mins(15);
+
+/// An older `--began-anew` is assumed to be about something else.
+const CONFIRMED_FOR: SignedDuration = SignedDuration::from_hours(1);
 
 pub(super) fn parse_note(path: &str) -> Option<TimelineId> {
     TimelineId::from_name(path.strip_suffix(NOTE_SUFFIX)?.rsplit_once('/')?.1)
@@ -36,6 +39,22 @@ impl Repository {
 }
 
 impl HistoryCatalog {
+    /// Returns when the successor of a timeline with data from two clusters starts: with a recent
+    /// backup that `--began-anew` has confirmed. That backup then never confirms the successor.
+    pub fn find_confirmation(
+        &self,
+        timeline: TimelineId,
+        listing: &Listing,
+        now: Timestamp,
+    ) -> Option<Timestamp> {
+        let backups = listing.began_anew.iter().filter_map(|id| listing.get(*id));
+        let started = backups.map(|backup| backup.manifest.started).max()?;
+        let is_confirmed = self.shared.contains(&timeline)
+            && started.duration_since(timeline.began) > BASE_SKEW_MAX
+            && now.duration_since(started).abs() < CONFIRMED_FOR;
+        is_confirmed.then_some(started.min(now))
+    }
+
     /// Finds a timeline with data from two clusters that is the current one, or that has the latest
     /// point. Once its captures have stopped, a confirmed backup replaces it.
     pub fn find_shared_timeline(&self, listing: &Listing) -> Option<TimelineId> {
