@@ -5,7 +5,10 @@
 
 use crate::{HistoryAccess, HistoryError};
 use jiff::{SignedDuration, Timestamp};
-use repository::history::{HistoryCatalog, RevisionRange, TimelineHistory};
+use repository::{
+    history::{HistoryCatalog, OVERLAP_MIN, RevisionRange, TimelineHistory},
+    listing::Listing,
+};
 
 /// How many segments are read on either side of a time.
 const NEIGHBOURS: usize = 2;
@@ -23,6 +26,29 @@ pub(crate) struct Presence<'a> {
 }
 
 impl HistoryAccess {
+    /// Finds the numbers of two timelines that were recently captured side by side, as those of a
+    /// cluster and its restored copy are. Lists all of the history, and needs no key.
+    pub async fn find_concurrent_timelines(
+        &self,
+        listing: &Listing,
+        now: Timestamp,
+    ) -> Result<Option<[u32; 2]>, HistoryError> {
+        let catalog = self.repository.history(&self.cluster).await?;
+        for [ended, lasted] in catalog.list_overlapping(listing, now) {
+            let end = ended.last_live();
+            let earlier = end.checked_sub(OVERLAP_MIN).unwrap_or(end);
+            if self.find_presence(lasted, end).await?.is_live
+                && self.find_presence(lasted, earlier).await?.is_live
+                && self.find_presence(ended, earlier).await?.is_live
+            {
+                let mut numbers = [ended.start.id.number, lasted.start.id.number];
+                numbers.sort_unstable();
+                return Ok(Some(numbers));
+            }
+        }
+        Ok(None)
+    }
+
     /// Looks at every timeline that has segments. The one that the cluster was most likely on is
     /// last: of those that were live the one that is last in the catalog, else the last one seen.
     pub(crate) async fn rank_timelines_at<'a>(

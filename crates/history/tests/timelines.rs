@@ -419,3 +419,29 @@ async fn timelines_of_an_earlier_repository_do_not_supersede_a_later_one_with_a_
         assert_eq!(repository.has_timeline(cluster, id).await.unwrap(), id != unknown, "{id}");
     }
 }
+
+#[tokio::test]
+async fn only_timelines_that_were_live_together_for_long_are_concurrent() {
+    for (case, original, is_concurrent) in [
+        ("a copy", vec![(0, 30), (150, 250), (1950, 2050)], true),
+        ("a restore with a capture still running", vec![(0, 30), (150, 400)], false),
+        ("a rollback", vec![(0, 100), (1950, 2050)], false),
+    ] {
+        let scene = Scene::new().await;
+        let first = scene.begin("aa", 0, 10, 100).await;
+        let second = scene.begin("bb", 100, BUMP, 100).await;
+        for (timeline, mut after, periods) in
+            [(first, 10, original), (second, BUMP, vec![(100, 300), (1950, 2000)])]
+        {
+            for (from, until) in periods {
+                scene.record(timeline, from..until, after).await;
+                after += (until - from) / 10;
+            }
+        }
+        let listing = scene.access.repository.backups(&scene.access.cluster).await.unwrap();
+        for (now, is_recent) in [(2100, true), (2100 + 48 * 3600, false)] {
+            let found = scene.access.find_concurrent_timelines(&listing, at(now)).await.unwrap();
+            assert_eq!(found, (is_concurrent && is_recent).then_some([1, 2]), "{case} {now}");
+        }
+    }
+}

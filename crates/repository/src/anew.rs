@@ -44,7 +44,9 @@ impl Repository {
             return Ok(true);
         }
         let (manifest, history) = (&found.backup.manifest, self.history(&listing.cluster).await?);
-        if history.find_shared_timeline(listing).is_some() {
+        if history.find_shared_timeline(listing).is_some()
+            || !history.list_overlapping(listing, manifest.started).is_empty()
+        {
             return Ok(true);
         }
         let mut ends = history.timelines.iter().filter_map(|timeline| timeline.last_segment());

@@ -50,6 +50,7 @@ pub use rekey::{HistoryRekey, RekeyedHistory};
 pub(crate) use retention::{OldHistory, plan_retention};
 pub use rewrite::RewriteError;
 pub use segment_name::SegmentName;
+pub use shared::OVERLAP_MIN;
 pub use status::{DatedRevision, HistoryStatus, Hole, StretchStatus, TimelineStatus};
 pub use succession::{Standing, find_latest};
 pub use survey::{HistorySurvey, HistorySurveyor, SurveyDetail};

@@ -26,6 +26,8 @@ pub struct ClusterFacts {
     pub drills: DrillFacts,
     /// The latest base, if the history after it is encrypted to other recipients.
     pub base_with_other_keys: Option<BackupId>,
+    /// The numbers of two timelines that were recently captured side by side.
+    pub concurrent_timelines: Option<[u32; 2]>,
 }
 
 /// Reads the facts once, with the name of every history segment.
@@ -67,9 +69,16 @@ async fn read_with(
         }
     };
     let (catalog, drills) = futures::join!(catalog, DrillFacts::read(repository, cluster, now));
-    let facts = ClusterFacts { listing, catalog: catalog?, drills, base_with_other_keys: None };
+    let facts = ClusterFacts {
+        listing,
+        catalog: catalog?,
+        drills,
+        base_with_other_keys: None,
+        concurrent_timelines: None,
+    };
     let base_with_other_keys = history_keys::find_base_with_other_keys(repository, &facts).await;
-    Ok(ClusterFacts { base_with_other_keys, ..facts })
+    let concurrent_timelines = history::find_concurrent_timelines(repository, &facts, now).await;
+    Ok(ClusterFacts { base_with_other_keys, concurrent_timelines, ..facts })
 }
 
 /// What a verdict is based on. The default is an empty repository. A process that has created a
@@ -131,7 +140,7 @@ pub struct LiveCapture {
 impl Evidence {
     /// Applies the rules about stored data to facts that were read at `now`.
     pub fn new(facts: &ClusterFacts, expected: &Expectations, now: Timestamp) -> Self {
-        let ClusterFacts { listing, catalog, drills, base_with_other_keys } = facts;
+        let ClusterFacts { listing, catalog, drills, base_with_other_keys, .. } = facts;
         let last = backups::find_last(listing, now);
         // A record that is dated in the future must not hide that verifications have stopped.
         let past = listing.checks.partition_point(|check| !backups::is_future(check.at, now));

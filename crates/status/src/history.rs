@@ -4,11 +4,15 @@ use crate::{
     ClusterFacts, Evidence, Expectations, ExpectedHistory, Finding, FindingKind, Severity,
 };
 use advice::{Advice, Explain, advise};
+use codec::Identities;
+use futures::FutureExt;
 use jiff::{SignedDuration, Timestamp};
 use repository::{
+    Repository,
     history::{HistoryCatalog, HistoryStatus, Hole, Standing, TimelineHistory},
     listing::{ListedBackup, Listing},
 };
+use std::path::PathBuf;
 use units::ago;
 
 /// How long a gap is reported after history has resumed.
@@ -73,14 +77,41 @@ fn check_lost_segments(current: &TimelineHistory, listing: &Listing) -> Option<F
     })
 }
 
+/// Makes no request unless the names show an overlap. A segment that cannot be read shows nothing.
+pub(crate) async fn find_concurrent_timelines(
+    repository: &Repository,
+    facts: &ClusterFacts,
+    now: Timestamp,
+) -> Option<[u32; 2]> {
+    if facts.catalog.list_overlapping(&facts.listing, now).is_empty() {
+        return None;
+    }
+    let access = ::history::HistoryAccess {
+        repository: repository.clone(),
+        cluster: facts.listing.cluster.clone(),
+        identities: Identities::none(),
+        spool_dir: PathBuf::new(),
+    };
+    let found = access.find_concurrent_timelines(&facts.listing, now).boxed().await;
+    found.ok().flatten()
+}
+
 /// Checks that the latest history was written by one cluster.
 pub(crate) fn check_writers(facts: &ClusterFacts) -> Option<Finding> {
-    let timeline = facts.catalog.find_shared_timeline(&facts.listing)?;
-    let message = format!(
-        "timeline {} has data from two clusters, probably from a clone, so a restore may fail or \
-         return the wrong data",
-        timeline.number
-    );
+    let message = match facts.catalog.find_shared_timeline(&facts.listing) {
+        Some(timeline) => format!(
+            "timeline {} has data from two clusters, probably from a clone, so a restore may fail \
+             or return the wrong data",
+            timeline.number
+        ),
+        None => {
+            let [first, second] = facts.concurrent_timelines?;
+            format!(
+                "timelines {first} and {second} were live at the same time, probably because a \
+                 restored copy uses this name, so a restore may choose the wrong one"
+            )
+        }
+    };
     let help = advise!(
         "stop or rename the other cluster; then, on this one, run `lifeboat backup` and \
          `lifeboat prune --began-anew BACKUP`, and wait up to five minutes"

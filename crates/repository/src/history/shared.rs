@@ -21,6 +21,12 @@ const STOPPED_AFTER: SignedDuration = SignedDuration::from_mins(15);
 /// An older `--began-anew` is assumed to be about something else.
 const CONFIRMED_FOR: SignedDuration = SignedDuration::from_hours(1);
 
+/// Two timelines must be live together for longer than a restore or a clock difference explains.
+pub const OVERLAP_MIN: SignedDuration = SignedDuration::from_mins(30);
+
+/// How long after one of them has ended that still matters.
+const OVERLAP_REPORTED_FOR: SignedDuration = SignedDuration::from_hours(48);
+
 pub(super) fn parse_note(path: &str) -> Option<TimelineId> {
     TimelineId::from_name(path.strip_suffix(NOTE_SUFFIX)?.rsplit_once('/')?.1)
 }
@@ -39,6 +45,31 @@ impl Repository {
 }
 
 impl HistoryCatalog {
+    /// Lists the pairs of timelines that may recently have been live together, the one that ended
+    /// first in front. Names cannot tell that from a rollback.
+    pub fn list_overlapping(
+        &self,
+        listing: &Listing,
+        now: Timestamp,
+    ) -> Vec<[&TimelineHistory; 2]> {
+        let mut pairs = Vec::new();
+        for (at, first) in self.timelines.iter().enumerate() {
+            for second in &self.timelines[at + 1..] {
+                let mut pair = [first, second];
+                pair.sort_by_key(|timeline| timeline.last_live());
+                let (began, end) =
+                    (first.start.id.began.max(second.start.id.began), pair[0].last_live());
+                if end.duration_since(began) >= OVERLAP_MIN
+                    && now.duration_since(end) < OVERLAP_REPORTED_FOR
+                    && !listing.began_anew_after(end)
+                {
+                    pairs.push(pair);
+                }
+            }
+        }
+        pairs
+    }
+
     /// Returns when the successor of a timeline with data from two clusters starts: with a recent
     /// backup that `--began-anew` has confirmed. That backup then never confirms the successor.
     pub fn find_confirmation(
