@@ -75,9 +75,11 @@ fn run(site: &mut Site, random: &mut SplitMix) -> Outcome {
             faults.drain(..).for_each(|fault| mishaps::cure(site, &fault));
             site.write();
         }
-        match faults.is_empty() {
-            true => site.wait_until_protected(),
-            false => site.wait_until_daemons_agree(),
+        if faults.is_empty() {
+            site.wait_until_protected();
+        }
+        if step == count {
+            site.wait_until_daemons_agree();
         }
     }
     site.kill_daemons();

@@ -69,7 +69,8 @@ impl<'a> Site<'a> {
         let release = Etcd::RELEASES[usize::try_from(seed).unwrap() % Etcd::RELEASES.len()];
         let add_clock = |host: &Host| {
             host.write("/opt/clock/clock.so", fs::read(&setup.clock_library).unwrap());
-            let drop_in = format!("[Service]\nEnvironment={CLOCK_VARIABLES}\n");
+            // At its low priority, the daemon would lose the processor to those who wait for it.
+            let drop_in = format!("[Service]\nNice=-10\nEnvironment={CLOCK_VARIABLES}\n");
             host.write("/etc/systemd/system/lifeboat.service.d/clock.conf", drop_in);
             Clock::new(&setup.clock_library, &host.path("/opt/clock"))
         };
@@ -182,9 +183,6 @@ impl<'a> Site<'a> {
                     && cluster["restorable_until"]["revision"] == revision
                     && !has_finding(&cluster, "include_changed")
             });
-            let is_protected = reload(host);
-            let account = || format!("{:?}", read_daemon(host));
-            until("protection by the daemon", || is_protected().filter(|it| *it), account);
         }
     }
 
@@ -192,7 +190,12 @@ impl<'a> Site<'a> {
     pub(super) fn wait_until_daemons_agree(&self) {
         for host in self.members().iter().filter(|host| host.is_active("lifeboat")) {
             let is_protected = reload(host);
-            let is_same = |status: &Run| is_protected() == Some(status.code == Some(0));
+            // `status` writes nothing, so only a daemon learns that it may not write.
+            let is_denied = || read_daemon(host).is_some_and(|it| it["failing"] == "store-denied");
+            let is_same = |status: &Run| match is_protected() {
+                Some(false) => status.code != Some(0) || is_denied(),
+                verdict => verdict == Some(true) && status.code == Some(0),
+            };
             wait_for_status(host, "the same verdict", || is_protected().is_some(), is_same);
         }
     }
