@@ -113,9 +113,29 @@ impl Listing {
     /// not count: a clock was wrong.
     pub fn fallen_revision(&self, now: Timestamp) -> Option<FallenRevision> {
         let latest = latest_start(now);
-        let begun = self.backups.iter().filter(|backup| backup.manifest.started <= latest);
+        let misdated = self.list_misdated();
+        let begun = self
+            .backups
+            .iter()
+            .filter(|backup| backup.manifest.started <= latest && !misdated.contains(&backup.id()));
         let newest = begun.max_by_key(|backup| (backup.manifest.started, backup.id()))?;
         newest.fallen_below(self.backups.iter())
+    }
+
+    /// The backups that were stored before a live one, but are dated after its end.
+    fn list_misdated(&self) -> Vec<BackupId> {
+        let mut misdated = Vec::new();
+        for later in self.backups.iter().filter(|it| it.manifest.is_of_live_cluster()) {
+            let mut previous = later.manifest.previous;
+            while let Some(id) = previous
+                && id.started() > later.manifest.finished
+                && !misdated.contains(&id)
+            {
+                misdated.push(id);
+                previous = self.get(id).and_then(|backup| backup.manifest.previous);
+            }
+        }
+        misdated
     }
 
     /// Returns true if a stored note says that the cluster began anew after that time.

@@ -399,3 +399,15 @@ async fn the_saved_sheet_must_name_a_configured_recipient() {
         assert_eq!(findings, Vec::from_iter(expected), "{cluster} {key}");
     }
 }
+
+#[tokio::test]
+async fn backups_from_before_a_clock_was_set_back_are_not_a_fallen_revision() {
+    let stored = Stored::new().await;
+    let at = |revision: u64| json!({"etcd": {"revision": revision}});
+    let first = stored.backup_with(20, &[at(15)]);
+    let second = stored.backup_with(10, &[at(16), json!({"previous": first})]);
+    let third = stored.backup_with(600, &[at(17), json!({"previous": second})]);
+    assert_eq!(stored.findings(PLAIN).await, OK);
+    stored.backup_with(500, &[at(3), json!({"previous": third})]);
+    assert_eq!(stored.findings(PLAIN).await, ["revision_fell"]);
+}
