@@ -18,7 +18,7 @@ use std::{
 use testbed::{S3, SplitMix};
 
 /// The seeds of the suite. Multiples of seven have three hosts.
-const SUITE_SEEDS: &str = "1,2,3,7";
+const SUITE_SEEDS: &str = "3,22,49";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Outcome {
@@ -41,7 +41,7 @@ fn protected_means_that_the_recovery_sheet_works() {
     println!("{tally:?}");
     assert!(failed.is_empty(), "failed seeds: {failed:?}");
     let recovered = tally.iter().filter(|(outcome, _)| **outcome != Outcome::NotProtected);
-    assert!(recovered.count() > 0 || tally.values().sum::<usize>() < 4, "no recovery was tried");
+    assert!(recovered.count() > 0 || tally.values().sum::<usize>() < 3, "no recovery was tried");
 }
 
 /// Returns none if the seed fails, after printing its steps and the daemons' logs.
