@@ -8,7 +8,7 @@ mod live;
 mod routine;
 mod values;
 
-pub use fields::FieldChange;
+pub use fields::{FieldChange, list_field_changes};
 pub use live::LiveCluster;
 pub use values::Detail;
 
@@ -207,13 +207,13 @@ impl Comparison {
             return None;
         }
         let mut later_keys = self.later_keys.borrow_mut();
-        if let Some(kv) = new.filter(|_| old.is_some() || self.old.filter.labels.is_some()) {
+        if let Some(kv) = new.filter(|_| old.is_some() || self.old.filter.needs_metadata()) {
             later_keys.add_for(kv, &self.old.view);
         }
         let views = sides.map(|side| &side.view);
         let reader = ValueReader { views, later_keys: &later_keys.keyring, options: self.options };
-        if let Some(selector) = &self.old.filter.labels {
-            let matches = [old, new].map(|kv| kv.map(|kv| reader.has_labels(kv, selector)));
+        if self.old.filter.needs_metadata() {
+            let matches = [old, new].map(|kv| kv.map(|kv| reader.has_labels(kv, &self.old.filter)));
             if !matches.contains(&Some(Some(true))) {
                 summary.labels_unreadable += u64::from(matches.contains(&Some(None)));
                 return None;

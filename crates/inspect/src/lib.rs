@@ -11,6 +11,7 @@ mod diff;
 mod error;
 mod inspector;
 mod keyring;
+mod release;
 mod selection;
 mod size;
 mod timeline;
@@ -20,15 +21,17 @@ mod view;
 
 pub use diff::{
     Against, Change, Comparison, Detail, DiffOptions, DiffSummary, Difference, Differences,
-    FieldChange, LiveCluster,
+    FieldChange, LiveCluster, list_field_changes,
 };
 pub use error::{InspectError, ObjectError};
 pub use inspector::Inspector;
+pub use release::Release;
 pub use selection::{Filter, Selection};
 pub use size::{KeySize, SizeGroup, SizeReport};
 pub use timeline::{
-    ChangeKind, Coverage, Deletion, DeletionGroup, Follow, KeyChange, KeyHistory, Limit,
-    ObjectName, Occurrence, Stop, Timeline, TimelineOptions, Version, group_deletions,
+    Accident, ChangeKind, Coverage, Deletion, DeletionGroup, Follow, KeyChange, KeyHistory, Limit,
+    ObjectName, Occurrence, Stop, Timeline, TimelineOptions, Version, find_accidents,
+    group_deletions,
 };
 pub use undone::{
     LaterSource, LaterState, ObjectNames, Undone, UndoneChanges, UndoneReport, UndoneSearch,

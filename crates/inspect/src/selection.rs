@@ -1,14 +1,15 @@
 //! Selects keys and objects, in the same way for every command.
 
-use crate::{InspectError, View};
+use crate::{InspectError, Release, View};
 use etcd_schema::KeyValue;
 use kube_objects::{Catalog, LabelSelector, Resource};
+use serde_json::Value;
 use std::{ffi::OsString, sync::Arc};
 
 /// The user's choice of keys or objects. All parts must match; the default selects everything.
 #[derive(Clone, Debug, Default)]
 pub struct Selection {
-    /// `KIND`, `KIND/NAME` or an etcd key.
+    /// `KIND`, `KIND/NAME`, `helm/RELEASE` or an etcd key.
     pub target: Option<OsString>,
     /// A prefix of etcd keys.
     pub prefix: Option<OsString>,
@@ -33,6 +34,8 @@ pub struct Filter {
     pub namespace: Option<String>,
     /// The label selector.
     pub labels: Option<LabelSelector>,
+    /// The name of the only Helm release, and its namespace if that is given.
+    pub release: Option<(String, Option<String>)>,
     /// Set if only Kubernetes objects can match.
     pub catalog: Option<Arc<Catalog>>,
 }
@@ -59,6 +62,11 @@ impl Selection {
         };
         match self.target_text() {
             Some(key) if is_key(key) => filter.key = Some(key.into()),
+            Some(target)
+                if target.starts_with("helm/") && view.catalog()?.find("helm").is_err() =>
+            {
+                filter.release = Some((target["helm/".len()..].into(), filter.namespace.take()));
+            }
             Some(target) => {
                 let (kind, name) = target.split_once('/').unzip();
                 let resource = view.catalog()?.find(kind.unwrap_or(target))?;
@@ -68,7 +76,7 @@ impl Selection {
             }
             None => filter.key = self.target.clone().map(OsString::into_encoded_bytes),
         }
-        if filter.resource.is_some() || filter.namespace.is_some() || filter.labels.is_some() {
+        if filter.resource.is_some() || filter.namespace.is_some() || filter.needs_metadata() {
             let catalog = view.catalog()?;
             // A namespace stands for its contents, which can be of any kind.
             let is_any_kind = filter
@@ -85,7 +93,22 @@ impl Selection {
 }
 
 impl Filter {
-    /// Returns true if the key matches everything but the label selector.
+    /// Returns true if it has a label selector or a release, which a key alone cannot match.
+    pub(crate) fn needs_metadata(&self) -> bool {
+        self.labels.is_some() || self.release.is_some()
+    }
+
+    pub(crate) fn matches_metadata(&self, object: &Value) -> bool {
+        let is_member = |(name, namespace): &(String, Option<String>)| {
+            Release::of_object(object).is_some_and(|it| {
+                it.name == *name && namespace.as_ref().is_none_or(|only| *only == it.namespace)
+            })
+        };
+        self.labels.as_ref().is_none_or(|it| it.matches(&object["metadata"]["labels"]))
+            && self.release.as_ref().is_none_or(is_member)
+    }
+
+    /// Returns true if the key matches everything but the label selector and the release.
     pub fn matches_key(&self, key: &[u8]) -> bool {
         if !key.starts_with(&self.prefix) || self.key.as_ref().is_some_and(|only| only != key) {
             return false;
@@ -132,10 +155,12 @@ impl View {
         })
     }
 
-    /// Returns true if the filter has no label selector, or if the object matches it.
+    /// Returns true if the object matches the label selector and the release, where there are any.
     pub fn matches_labels(&self, filter: &Filter, kv: &KeyValue<'_>) -> Result<bool, InspectError> {
-        let Some(selector) = &filter.labels else { return Ok(true) };
+        if !filter.needs_metadata() {
+            return Ok(true);
+        }
         let object = self.metadata(kv).map_err(|error| error.for_key(kv.key))?;
-        Ok(object.is_some_and(|object| selector.matches(&object["metadata"]["labels"])))
+        Ok(object.is_some_and(|object| filter.matches_metadata(&object)))
     }
 }

@@ -3,12 +3,14 @@
 //! **Invariant:** every difference between two known states is reported as a change. Where the
 //! revisions between them are unknown, the change is not exact and [`Coverage`] counts a gap.
 
+mod accidents;
 mod deletions;
 mod key_history;
 mod names;
 mod scope;
 mod tracker;
 
+pub use accidents::{Accident, find_accidents};
 pub use deletions::{Deletion, DeletionGroup, group_deletions};
 pub use key_history::KeyHistory;
 pub use scope::ObjectName;
@@ -66,7 +68,7 @@ pub enum ChangeKind {
     Created,
     /// Its value was replaced.
     Modified,
-    /// Kubernetes set the object's `deletionTimestamp`.
+    /// Kubernetes set the object's `deletionTimestamp`, or Helm marked its release as uninstalled.
     Terminating,
     /// The key was deleted.
     Deleted,
@@ -97,13 +99,15 @@ pub struct Version {
     pub number: i64,
     /// The size of the value.
     pub bytes: usize,
-    /// Whether the object has a `deletionTimestamp`.
+    /// Whether the object has a `deletionTimestamp`, or is the record of an uninstalled release.
     pub is_terminating: bool,
     /// Whether deletions of such objects are routine churn.
     pub is_routine: bool,
     create_revision: i64,
     mod_revision: i64,
     checksum: u32,
+    /// A checksum of the Helm release that it belongs to.
+    release: Option<u32>,
     has_labels: bool,
     is_unreadable: bool,
 }

@@ -163,6 +163,18 @@ impl View {
         Arc::make_mut(&mut self.keyring).add_keys(keyring);
     }
 
+    /// Adds the encryption keys and the CRDs of another point, so that its objects can be read too.
+    pub fn learn_from(&mut self, other: &Self) {
+        self.add_keys(other.keyring());
+        for catalog in &mut self.catalogs {
+            let crds = other.keys.range(&catalog.crd_prefix());
+            let added = crds.filter(|kv| self.keys.get(kv.key).is_none());
+            for crd in added.filter_map(|kv| other.object(&kv).ok().flatten()) {
+                Arc::make_mut(catalog).add_crd(&crd);
+            }
+        }
+    }
+
     /// The resources of the Kubernetes cluster, if the data has exactly one.
     pub fn catalog(&self) -> Result<&Arc<Catalog>, InspectError> {
         match &self.catalogs[..] {

@@ -44,6 +44,11 @@ impl Node<'_> {
     }
 }
 
+/// Lists the fields that differ between two objects. Their values are not masked.
+pub fn list_field_changes(old: &Value, new: &Value) -> Vec<FieldChange> {
+    compare_fields(Node { actual: old, shown: old }, Node { actual: new, shown: new })
+}
+
 pub(super) fn compare_fields(old: Node<'_>, new: Node<'_>) -> Vec<FieldChange> {
     let mut changes = Vec::new();
     compare("", old, new, &mut changes);

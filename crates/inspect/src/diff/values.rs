@@ -5,10 +5,10 @@ use super::{
     fields::{FieldChange, Node, compare_fields},
     routine::take_routine_fields,
 };
-use crate::{ObjectError, View};
+use crate::{Filter, ObjectError, View};
 use etcd_schema::KeyValue;
 use kube_encryption::{DecryptError, Keyring};
-use kube_objects::{LabelSelector, MASK, convert_to_stable, decode, decode_metadata};
+use kube_objects::{MASK, convert_to_stable, decode, decode_metadata};
 use serde_json::Value;
 use std::{borrow::Cow, ptr};
 
@@ -66,9 +66,9 @@ impl ValueReader<'_> {
     }
 
     /// Returns `None` if the labels cannot be read.
-    pub(super) fn has_labels(&self, kv: KeyValue<'_>, selector: &LabelSelector) -> Option<bool> {
+    pub(super) fn has_labels(&self, kv: KeyValue<'_>, filter: &Filter) -> Option<bool> {
         let object = decode_metadata(&self.decrypt(kv).ok()?).ok()?;
-        Some(object.is_some_and(|object| selector.matches(&object["metadata"]["labels"])))
+        Some(object.is_some_and(|object| filter.matches_metadata(&object)))
     }
 
     pub(super) fn compare(&self, old: KeyValue<'_>, new: KeyValue<'_>) -> Outcome {

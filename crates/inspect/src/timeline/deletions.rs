@@ -1,17 +1,19 @@
 //! Joins changes into deletions, and deletions into the operations that caused them.
 //!
 //! Kubernetes deletes in steps: it sets `deletionTimestamp`, removes the contents of a namespace or
-//! CRD, and then deletes the key. Only the state before the first step is complete.
+//! CRD, and then deletes the key. Helm does the same with a release. Only the state before the first
+//! step is complete.
 
 use super::{ChangeKind, KeyChange, ObjectName, Occurrence, Timeline};
 use jiff::SignedDuration;
+use source::PastPoint;
 use std::collections::HashMap;
 
 /// A longer pause separates two operations.
 const PAUSE_MAX: SignedDuration = SignedDuration::from_secs(10);
 
-/// The same in revisions, for changes whose time was not recorded.
-const PAUSE_REVISIONS_MAX: i64 = 100;
+/// Converts a pause to revisions, for changes whose time was not recorded.
+const REVISIONS_PER_SECOND: i64 = 10;
 
 /// A key that was deleted, or an object that is terminating.
 #[derive(Clone, Debug)]
@@ -20,7 +22,7 @@ pub struct Deletion {
     pub key: Vec<u8>,
     /// The object, unless this is a plain etcd key.
     pub object: Option<ObjectName>,
-    /// The first step, which may be the deletion mark of its namespace or CRD.
+    /// The first step, which may be the deletion mark of its namespace, CRD or Helm release.
     pub start: Occurrence,
     /// False if the first step is older than the data that was read. `start` is then a later one.
     pub is_start_known: bool,
@@ -34,7 +36,10 @@ pub struct Deletion {
     pub is_routine: bool,
     /// The earliest revision at which it can be taken without losing a user's write.
     written_at: i64,
+    /// The earliest revision that has it exactly as it was before the first step.
+    complete_at: i64,
     create_revision: i64,
+    pub(super) release: Option<u32>,
 }
 
 /// Deletions that belong to one operation, oldest first. Never empty.
@@ -47,6 +52,7 @@ impl Timeline {
         let mut deletions: Vec<Option<Deletion>> = Vec::new();
         let mut unfinished = HashMap::<&[u8], usize>::new();
         let mut marks = HashMap::<&[u8], &KeyChange>::new();
+        let mut uninstalls = HashMap::<u32, &KeyChange>::new();
         for change in self.changes.iter().rev() {
             let key = &change.key[..];
             if change.kind == ChangeKind::Modified && change.new.is_some_and(|it| it.is_terminating)
@@ -55,6 +61,14 @@ impl Timeline {
             }
             if change.kind == ChangeKind::Terminating {
                 marks.insert(key, change);
+            }
+            let release = change.old.and_then(|old| old.release);
+            if let Some(release) = release.filter(|_| is_record(change.object.as_ref())) {
+                if change.kind == ChangeKind::Terminating {
+                    uninstalls.insert(release, change);
+                } else if uninstalls.get(&release).is_some_and(|mark| mark.key == key) {
+                    uninstalls.remove(&release);
+                }
             }
             let is_wanted = change.is_selected || self.doomed_parents.contains(key);
             let started = unfinished.remove(key).map(|at| &mut deletions[at]);
@@ -68,7 +82,8 @@ impl Timeline {
                     if change.kind == ChangeKind::Terminating {
                         unfinished.insert(key, deletions.len());
                     }
-                    deletions.push(Some(Deletion::new(change, &marks)));
+                    let uninstall = release.and_then(|release| uninstalls.get(&release)).copied();
+                    deletions.push(Some(Deletion::new(change, &marks, uninstall)));
                 }
                 _ => {}
             }
@@ -100,10 +115,18 @@ impl Timeline {
 }
 
 impl Deletion {
-    fn new(change: &KeyChange, marks: &HashMap<&[u8], &KeyChange>) -> Self {
+    fn new(
+        change: &KeyChange,
+        marks: &HashMap<&[u8], &KeyChange>,
+        uninstall: Option<&KeyChange>,
+    ) -> Self {
         let old = change.old.unwrap_or_default();
         let parent = change.terminating_parent.as_ref().map(|key| marks.get(&key[..]).copied());
-        let first = parent.flatten().unwrap_or(change);
+        let uninstall = uninstall.filter(|mark| old.create_revision <= mark.when.before.revision.0);
+        let cause = parent.flatten().or(uninstall);
+        let first = cause.unwrap_or(change);
+        let object = change.object.as_ref();
+        let has_contents = object.is_some_and(ObjectName::is_container) || is_record(object);
         // Controllers update other objects while they are being deleted.
         let is_data = change
             .object
@@ -119,9 +142,35 @@ impl Deletion {
             end: (change.kind == ChangeKind::Deleted).then(|| change.when.clone()),
             is_recreated: false,
             is_routine: old.is_routine,
-            written_at: if parent.is_some() { 0 } else { written_at },
+            written_at: if parent.is_some() || cause.is_some() { 0 } else { written_at },
+            complete_at: match cause.is_some() || has_contents {
+                true => first.when.before.revision.0,
+                false => old.mod_revision,
+            },
             create_revision: old.create_revision,
+            release: old.release,
         }
+    }
+
+    /// The last step that is known.
+    pub fn last_step(&self) -> &Occurrence {
+        self.end.as_ref().unwrap_or(&self.start)
+    }
+
+    /// Returns `deleted`, `recreated`, `terminating`, or for a Helm release `uninstalled`.
+    pub fn state(&self) -> &'static str {
+        match (&self.end, self.is_recreated) {
+            (None, _) if is_record(self.object.as_ref()) => "uninstalled",
+            (None, _) => "terminating",
+            (Some(_), true) => "recreated",
+            (Some(_), false) => "deleted",
+        }
+    }
+
+    /// Returns true if an earlier point has the key in its last state before this deletion.
+    pub fn is_complete_at(&self, point: &PastPoint) -> bool {
+        *point == self.start.before
+            || point.is_current_timeline && self.complete_at <= point.revision.0
     }
 
     /// Returns true if the state before another change has the deleted key.
@@ -136,22 +185,32 @@ impl Deletion {
         if first.before == second.before {
             return true;
         }
-        let revisions = second.before.revision.0 - first.before.revision.0;
-        let is_close = match first.recorded_time().zip(second.recorded_time()) {
-            Some((first, second)) => first.duration_until(second) <= PAUSE_MAX,
-            None => {
-                let pause = first.written.latest.zip(second.written.earliest);
-                revisions <= PAUSE_REVISIONS_MAX
-                    && first.previous_snapshot == second.previous_snapshot
-                    && pause.is_none_or(|(from, to)| from.duration_until(to) <= PAUSE_MAX)
-            }
-        };
-        is_close
-            && revisions > 0
-            && !first.is_in_gap
-            && !second.is_in_gap
+        is_within(first, second, PAUSE_MAX)
+            && second.before.revision > first.before.revision
             && written_at <= first.before.revision.0
     }
+}
+
+fn is_record(object: Option<&ObjectName>) -> bool {
+    object.and_then(ObjectName::release).is_some()
+}
+
+/// Returns true if nothing indicates a longer pause between two changes.
+pub(super) fn is_within(first: &Occurrence, second: &Occurrence, max: SignedDuration) -> bool {
+    let is_close = match first.recorded_time().zip(second.recorded_time()) {
+        Some((first, second)) => first.duration_until(second) <= max,
+        None => {
+            let revisions = second.before.revision.0 - first.before.revision.0;
+            let pause = first.written.latest.zip(second.written.earliest);
+            revisions <= REVISIONS_PER_SECOND * max.max(PAUSE_MAX).as_secs()
+                && first.previous_snapshot == second.previous_snapshot
+                && pause.is_none_or(|(from, to)| from.duration_until(to) <= max)
+        }
+    };
+    is_close
+        && !first.is_in_gap
+        && !second.is_in_gap
+        && first.before.is_current_timeline == second.before.is_current_timeline
 }
 
 impl DeletionGroup {

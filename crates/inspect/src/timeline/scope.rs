@@ -4,7 +4,7 @@ use super::{
     Follow, TimelineOptions, Version,
     names::{CRDS, NAMESPACES, Names, is_built_in},
 };
-use crate::{Filter, InspectError, Inspector, Selection, View};
+use crate::{Filter, InspectError, Inspector, Release, Selection, View};
 use etcd_schema::{Crc32c, KeyValue};
 use kube_objects::{Catalog, LookupError, ObjectRef};
 use serde_json::Value;
@@ -12,10 +12,9 @@ use source::{KeyView, Notices};
 use std::collections::BTreeSet;
 
 /// Resources whose objects expire, or are maintained by the control plane.
-const ROUTINE: [&str; 9] = [
+const ROUTINE: [&str; 8] = [
     "events",
     "leases",
-    "endpointslices",
     "endpoints",
     "ipaddresses",
     "certificatesigningrequests",
@@ -46,6 +45,11 @@ impl ObjectName {
     /// Returns true for a namespace or a CRD, whose deletion also deletes its objects.
     pub fn is_container(&self) -> bool {
         self.resource == NAMESPACES || self.resource == format!("{CRDS}.apiextensions.k8s.io")
+    }
+
+    /// Returns the Helm release whose record this is.
+    pub fn release(&self) -> Option<Release> {
+        Some(Release::of_record(&self.resource, self.namespace.as_deref(), &self.name)?.0)
     }
 
     /// Returns the namespace that the object is in, or that it is.
@@ -164,15 +168,12 @@ impl Scope {
     }
 
     pub(super) fn describe(&self, kv: &KeyValue<'_>) -> Version {
-        let mut checksum = Crc32c::default();
-        checksum.update(kv.value);
         let object = self.names.locate(kv.key);
-        let selector = self.filter.labels.as_ref();
-        let selector = selector.filter(|_| !object.is_some_and(|it| self.is_contained(it)));
+        let has_selector =
+            self.filter.needs_metadata() && !object.is_some_and(|it| self.is_contained(it));
         let is_event = object.is_some_and(|object| is_built_in(object, "events"));
-        let read =
-            object.filter(|_| !is_event || selector.is_some()).map(|_| self.view.metadata(kv));
-        let is_unreadable = matches!(read, Some(Err(_))) && (kv.version > 1 || selector.is_some());
+        let read = object.filter(|_| !is_event || has_selector).map(|_| self.view.metadata(kv));
+        let is_unreadable = matches!(read, Some(Err(_))) && (kv.version > 1 || has_selector);
         let decoded = read.and_then(Result::ok).flatten().unwrap_or_default();
         let metadata = &decoded["metadata"];
         let is_target = self.is_named() && !object.is_some_and(|it| self.is_contained(it));
@@ -182,12 +183,14 @@ impl Scope {
         Version {
             number: kv.version,
             bytes: kv.value.len(),
-            is_terminating: metadata["deletionTimestamp"].is_string(),
+            is_terminating: metadata["deletionTimestamp"].is_string()
+                || Release::is_uninstalled(&decoded),
             is_routine: is_routine && !is_target,
             create_revision: kv.create_revision,
             mod_revision: kv.mod_revision,
-            checksum: checksum.value(),
-            has_labels: selector.is_none_or(|selector| selector.matches(&metadata["labels"])),
+            checksum: checksum(kv.value),
+            release: Release::of_object(&decoded).map(|it| checksum(it.to_string().as_bytes())),
+            has_labels: !has_selector || self.filter.matches_metadata(&decoded),
             is_unreadable,
         }
     }
@@ -223,6 +226,12 @@ impl Scope {
     }
 }
 
+fn checksum(bytes: &[u8]) -> u32 {
+    let mut checksum = Crc32c::default();
+    checksum.update(bytes);
+    checksum.value()
+}
+
 /// Returns true if the selection may resolve differently with the resources of an earlier point.
 fn may_name_deleted_kind(
     view: &View,
@@ -250,9 +259,11 @@ fn is_routine(object: ObjectRef<'_>, metadata: &Value) -> bool {
     // A controller recreates these without their data.
     let has_data = is("secrets") || is("persistentvolumeclaims");
     let labels = &metadata["labels"];
+    let hook = metadata["annotations"]["helm.sh/hook"].as_str();
     ROUTINE.into_iter().any(is)
         || controller.is_some_and(|owner| !has_data || owner["kind"] == "Pod")
         || is("serviceaccounts") && object.name == "default"
         || is("configmaps") && object.name == "kube-root-ca.crt"
         || labels["owner"] == "helm" && labels["status"] == "superseded"
+        || hook.is_some_and(|events| events.contains("-delete") || is("jobs") || is("pods"))
 }

@@ -7,7 +7,7 @@ use codec::{Encoding, Identities};
 use etcd_schema::KeyValue;
 use inspect::{
     ChangeKind, Follow, InspectError, KeyChange, Timeline, TimelineOptions, UndoneSearch,
-    group_deletions,
+    find_accidents, group_deletions,
 };
 use repository::Repository;
 use serde_json::{Value, json};
@@ -174,6 +174,102 @@ async fn deletions_without_times_are_one_operation_within_100_revisions() {
         let snapshot = etcd.save();
         assert_eq!(deleted(&file(&snapshot), "").await.unwrap().join(", "), expected);
     }
+}
+
+/// Applies the steps to the objects of a shop, and returns each accident with its arguments.
+///
+/// `-KEY` deletes, `+KEY` writes, `!KEY` marks for deletion, and `...` is a pause of more than 10
+/// seconds. `uninstall` is the first step of `helm uninstall web`.
+async fn accidents(steps: &str, query: &str) -> String {
+    const RECORD: &str = "secrets/shop/sh.helm.release.v1.web.v1";
+    let record = |status: &str| {
+        let labels = json!({"owner": "helm", "name": "web", "status": status});
+        json!({"metadata": {"namespace": "shop", "labels": labels}})
+    };
+    let annotations =
+        json!({"meta.helm.sh/release-name": "web", "meta.helm.sh/release-namespace": "shop"});
+    let mut etcd = Writes::kubernetes();
+    etcd.object("namespaces/office", "Namespace", json!({}));
+    etcd.define("Widget");
+    etcd.object(RECORD, "Secret", record("deployed"));
+    for key in ["configmaps/shop/web", "clusterroles/web"] {
+        etcd.object(key, "Any", json!({"metadata": {"annotations": annotations}}));
+    }
+    for key in ["secrets/shop/a", "secrets/shop/b", "secrets/office/c", "clusterroles/d"] {
+        etcd.object(key, "Any", json!({}));
+    }
+    assert_eq!(etcd.revision(), 12);
+    let steps =
+        steps.replace("RECORD", RECORD).replace("CRD", &format!("{CRDS}/widgets.example.com"));
+    for step in steps.split(' ') {
+        let hook = json!({"metadata": {"annotations": {"helm.sh/hook": "pre-delete"}}});
+        match step.split_at(1) {
+            ("-", key) => etcd.delete(key),
+            ("+", key) if key.starts_with("jobs/") => etcd.object(key, "Any", hook),
+            ("+", key) => etcd.object(key, "Any", json!({})),
+            ("!", key) => {
+                etcd.object(key, "Any", json!({"metadata": {"deletionTimestamp": "now"}}))
+            }
+            _ if step == "uninstall" => etcd.object(RECORD, "Secret", record("uninstalling")),
+            _ => (0..200).for_each(|_| etcd.put("/other", "x")),
+        }
+    }
+    let snapshot = etcd.save();
+    let timeline = read(&file(&snapshot), query, Follow::Deletions).await.unwrap();
+    let found = find_accidents(&timeline.deletions(), "").into_iter().map(|it| {
+        let stuck = it.stuck_arguments().map(|arguments| format!(" after {arguments}"));
+        format!("{} => {}{}", it.describe(), it.arguments, stuck.unwrap_or_default())
+    });
+    Vec::from_iter(found).join("; ").replace("revision:", "")
+}
+
+#[tokio::test]
+async fn each_accident_has_one_command() {
+    let release = "Helm release shop/web, cluster-scoped objects, namespace shop";
+    let uninstall = "uninstall +jobs/shop/hook ... -jobs/shop/hook -configmaps/shop/web ... \
+                     -clusterroles/web";
+    let purge = format!("{uninstall} -RECORD");
+    let [purged, kept] = ["3 deleted", "2 deleted, 1 uninstalled"]
+        .map(|totals| format!("{release}: {totals} => helm/web --namespace shop --at 12"));
+    for (steps, expected) in [
+        ("-secrets/shop/a", "namespace shop: 1 deleted => secrets/a --namespace shop --at 12"),
+        (
+            "!namespaces/shop ... -secrets/shop/a",
+            "namespace shop: 1 deleted, 1 terminating => namespace/shop --at 12 after \
+             namespace/shop --stuck",
+        ),
+        (
+            "!CRD -example.com/widgets/shop/one -CRD",
+            "CRD widgets.example.com, namespace shop: 2 deleted => \
+             customresourcedefinitions.apiextensions.k8s.io/widgets.example.com --at 12",
+        ),
+        (purge.as_str(), purged.as_str()),
+        (uninstall, kept.as_str()),
+        (
+            "-clusterroles/d -secrets/shop/a -secrets/office/c",
+            "cluster-scoped objects, namespace office, namespace shop: 3 deleted => --since 12 \
+             --until 15",
+        ),
+        (
+            "-secrets/shop/a +secrets/shop/b ... -secrets/shop/b",
+            "namespace shop: 2 deleted => --namespace shop --since 12 --until 215",
+        ),
+        (
+            "-secrets/shop/a ... -secrets/office/c",
+            "namespace office: 1 deleted => secrets/c --namespace office --at 213; \
+             namespace shop: 1 deleted => secrets/a --namespace shop --at 12",
+        ),
+        (
+            "-secrets/shop/a +secrets/shop/a -secrets/shop/a",
+            "namespace shop: 1 deleted => secrets/a --namespace shop --at 14; \
+             namespace shop: 1 deleted => secrets/a --namespace shop --at 12",
+        ),
+    ] {
+        assert_eq!(accidents(steps, "").await, expected, "{steps}");
+    }
+    let steps = format!("{purge} -secrets/shop/a");
+    assert_eq!(accidents(&steps, "helm/web -n shop").await, purged);
+    assert_eq!(accidents(&steps, "helm/web -n office").await, "");
 }
 
 #[tokio::test]

@@ -7,7 +7,7 @@ pub(crate) use hosts::quote_bytes;
 
 /// Returns the wanted flags of `A` that this command was given, each after a space. Passwords are
 /// omitted.
-pub(super) fn repeat_flags<A: Args>(is_wanted: impl Fn(&str) -> bool) -> String {
+pub(crate) fn repeat_flags<A: Args>(is_wanted: impl Fn(&str) -> bool) -> String {
     let commands = Cli::build_commands();
     let line = rewrite_arguments(&commands, std::env::args_os()).arguments;
     let Ok(matches) = commands.try_get_matches_from(line) else { return String::new() };

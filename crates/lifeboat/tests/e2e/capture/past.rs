@@ -179,10 +179,10 @@ fn a_deleted_namespace_is_one_group_without_its_churn() {
     assert_eq!(column(&listed, "name"), ["shop", "settings", "blue"]);
     let command = format!("lifeboat undelete namespace/shop --at revision:{before} --cluster prod");
     assert_eq!(column(&listed, "undelete"), [&command; 3]);
-    let text = run(&cluster, "inspect deleted --all").ok().stdout;
-    for words in ["namespace shop: 4 deleted", "pods/web-1", "cluster-scoped objects: 1 deleted"] {
-        assert!(text.contains(words), "{text}");
-    }
+    let text = run(&cluster, "inspect deleted --all -n shop").ok().stdout;
+    assert!(text.contains("namespace shop: 4 deleted") && text.contains("pods/web-1"), "{text}");
+    let text = run(&cluster, "inspect deleted").ok().stdout;
+    assert!(text.contains("CRD widgets.example.com"), "{text}");
     let versions = rows(&run(&cluster, "inspect versions wd/blue -n shop -w json").ok());
     assert_eq!(column(&versions, "change"), ["created", "deleted"]);
     run(&cluster, "inspect versions configmaps").code_is(2);
