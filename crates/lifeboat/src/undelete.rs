@@ -10,7 +10,7 @@ use crate::{
     context::CommandContext,
     inspect::{
         args::{SelectionArgs, ViewArgs, report_view},
-        command_line::quote_bytes,
+        command_line::{quote_bytes, repeat_flags},
     },
     interrupt::Interrupt,
     report::{Exit, Failure},
@@ -20,11 +20,13 @@ use etcd_schema::KeyValue;
 use history::RestorePoint;
 use inspect::{Selection, View};
 use kube_objects::LabelSelector;
+use repository::BackupId;
 use std::{
     ffi::OsString,
     path::{Path, PathBuf},
 };
-use undelete::{Backup, Live, Plan, Reason, SourcePoint, Target};
+use undelete::{Backup, Live, Plan, Reason, Since, SourcePoint, State, Target};
+use units::{InvalidTime, Moment};
 
 const AT_HELP: &str = "Point in time: latest, revision:N, time:TIME, mark:NAME, before-delete:KEY, \
     before:KEY@REVISION or a backup name [default: before the deletion]";
@@ -33,7 +35,7 @@ const AT_HELP: &str = "Point in time: latest, revision:N, time:TIME, mark:NAME, 
 ///
 /// Recreates the selected objects through the API server, with all that belongs
 /// to them: a namespace's contents, a CRD's objects, owned objects and volumes.
-/// Without --at, uses the last state before the deletion. Prints a plan first.
+/// Undoes the latest deletion, or all with --since. Prints a plan first.
 /// An interrupted run can be repeated.
 ///
 /// Example:
@@ -48,6 +50,18 @@ pub(crate) struct UndeleteArgs {
     /// Select every etcd key; only with --raw
     #[arg(long, requires = "raw", conflicts_with_all = ["target", "prefix", "namespace", "selector", "stuck", "as_manifests", "kubeconfig", "context"])]
     all_keys: bool,
+
+    /// Undo every deletion since this time or point, such as 30m
+    #[arg(long, value_name = "TIME", value_parser = parse_time_or_point, conflicts_with_all = ["at", "stuck"])]
+    since: Option<RestorePoint>,
+
+    /// With --since, undo no deletion after this time or point
+    #[arg(long, value_name = "TIME", value_parser = parse_time_or_point, requires = "since", conflicts_with_all = ["at", "stuck"])]
+    until: Option<RestorePoint>,
+
+    /// Restore a copy of the namespace under this name
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["replace", "raw", "stuck"])]
+    to_namespace: Option<String>,
 
     /// Also overwrite existing objects, except claims, volumes, CRDs, Jobs and Pods
     #[arg(long)]
@@ -85,6 +99,17 @@ pub(crate) struct UndeleteArgs {
     view: ViewArgs,
 }
 
+fn parse_time_or_point(text: &str) -> Result<RestorePoint, InvalidTime> {
+    match (text.parse::<Moment>(), text.parse::<RestorePoint>()) {
+        (Ok(Moment(time)), _) => Ok(RestorePoint::Past(HistoryPoint::Time(time))),
+        // Any word could be the start of a backup's name, but is more likely a mistyped time.
+        (Err(error), Ok(RestorePoint::Backup(name))) if name.parse::<BackupId>().is_err() => {
+            Err(error)
+        }
+        (Err(error), point) => point.map_err(|_| error),
+    }
+}
+
 impl UndeleteArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
         let selection = self.selection.to_selection();
@@ -118,11 +143,13 @@ impl UndeleteArgs {
         ];
         let message = match parts.iter().find(|(_, is_empty)| *is_empty == Some(true)) {
             Some((name, _)) => format!("nothing is selected: {name} is empty"),
-            None if self.all_keys => return Ok(()),
+            None if self.to_namespace.as_deref() == Some("") => "--to-namespace is empty".into(),
+            None if self.all_keys || self.since.is_some() && !self.raw => return Ok(()),
             None if parts.iter().all(|(_, given)| given.is_none()) => "nothing is selected".into(),
             None => return Ok(()),
         };
-        let help = "pass a target such as namespace/shop, or --namespace, --selector or --prefix";
+        let help =
+            "pass a target such as namespace/shop, or --namespace, --selector, --prefix or --since";
         Err(Failure::new(Exit::Usage, message, help))
     }
 
@@ -132,7 +159,7 @@ impl UndeleteArgs {
         context: &CommandContext,
         selection: &Selection,
     ) -> Result<(), Failure> {
-        self.read_backup(&self.open_view(context, selection)?, selection)?;
+        self.read_backup(&self.open_states(context, selection)?, selection)?;
         Err(Failure::new(
             Exit::Usage,
             "this build of lifeboat has no Kubernetes client",
@@ -147,7 +174,8 @@ impl UndeleteArgs {
         directory: &Path,
     ) -> Result<(), Failure> {
         undelete::check_directory(directory)?;
-        let (backup, source) = self.read_backup(&self.open_view(context, selection)?, selection)?;
+        let (backup, source) =
+            self.read_backup(&self.open_states(context, selection)?, selection)?;
         let target = Target::Manifests { directory: directory.display().to_string() };
         let plan = undelete::plan(&backup, &Live::default(), false, source, target);
         if !self.present(context, &plan)? {
@@ -165,35 +193,58 @@ impl UndeleteArgs {
 
     fn read_backup(
         &self,
-        view: &View,
+        states: &[State],
         selection: &Selection,
     ) -> Result<(Backup, SourcePoint), Failure> {
-        let backup = Backup::read(view, &undelete::collect(view, selection)?)?;
-        Ok((backup, self.describe_source(view)))
+        let view = State::merge_views(states);
+        let mut backup = Backup::read(&view, &undelete::collect(states)?)?;
+        if let Some(name) = &self.to_namespace {
+            backup = backup.into_copy(view.catalog()?, selection, name)?;
+        }
+        Ok((backup, self.describe_source(&view)))
     }
 
     /// Opens the source without consulting a cluster.
-    fn open_view(&self, context: &CommandContext, selection: &Selection) -> Result<View, Failure> {
-        let count_lost = async |_: &View, _: &[KeyValue<'_>]| Ok(None);
-        Ok(context.block_on(self.choose_view(selection, count_lost))?.0)
+    fn open_states(
+        &self,
+        context: &CommandContext,
+        selection: &Selection,
+    ) -> Result<Vec<State>, Failure> {
+        let find_lost = async |_: &View, _: &[KeyValue<'_>]| Ok(None);
+        Ok(context.block_on(self.choose_states(selection, find_lost))?.0)
     }
 
-    /// Opens the source at `--at`, or else before the deletion. See [`undelete::choose_view`].
-    /// Also returns the point, if it was chosen because a stored deletion follows it.
-    async fn choose_view(
+    /// Opens the source at `--at`, or else before the deletions. See [`undelete::choose_view`].
+    /// Also returns the point, if it was chosen because the latest stored deletion follows it.
+    async fn choose_states(
         &self,
         selection: &Selection,
-        count_lost: impl AsyncFn(&View, &[KeyValue<'_>]) -> Result<Option<usize>, Failure>,
-    ) -> Result<(View, Option<RestorePoint>), Failure> {
+        find_lost: impl AsyncFn(&View, &[KeyValue<'_>]) -> Result<Option<Vec<Vec<u8>>>, Failure>,
+    ) -> Result<(Vec<State>, Option<RestorePoint>), Failure> {
         let inspector = self.view.inspector().await?;
         if let Some(at) = self.view.at() {
             let view = inspector.view(at).await?;
             report_view(&view);
-            return Ok((view, None));
+            return Ok((vec![State::new(view, selection)], None));
         }
-        let chosen = undelete::choose_view(&inspector, selection, count_lost).await?;
+        if let Some(since) = &self.since {
+            let since = match since {
+                RestorePoint::Past(HistoryPoint::Time(time)) => Since::Time(*time),
+                RestorePoint::Past(HistoryPoint::Revision(revision))
+                | RestorePoint::Fixed(_, revision) => Since::Revision(*revision),
+                point => Since::Revision(inspector.view(point).await?.revision()),
+            };
+            let period = (since, self.until.as_ref());
+            let has_plain_keys =
+                self.raw || selection.target.is_some() || selection.prefix.is_some();
+            let states =
+                undelete::choose_since(&inspector, selection, period, has_plain_keys, find_lost);
+            return Ok((states.await?, None));
+        }
+        let chosen = undelete::choose_view(&inspector, selection, find_lost).await?;
         info_line!("using --at {}: {}", chosen.at, chosen.reason);
-        Ok((chosen.view, matches!(chosen.reason, Reason::BeforeDeletion(_)).then_some(chosen.at)))
+        let is_before_deletion = matches!(chosen.reason, Reason::BeforeDeletion(_));
+        Ok((vec![chosen.state], is_before_deletion.then_some(chosen.at)))
     }
 
     fn describe_source(&self, view: &View) -> SourcePoint {
@@ -208,15 +259,18 @@ impl UndeleteArgs {
             Some(chosen) => RestorePoint::Fixed(chosen.backup.id(), revision),
             None => RestorePoint::Past(HistoryPoint::Revision(revision)),
         };
-        SourcePoint { name, at: at.to_string(), revision, time: view.time() }
+        let flags = repeat_flags::<ViewArgs>(|flag| flag != "at")
+            + &repeat_flags::<Self>(|flag| ["kubeconfig", "context"].contains(&flag));
+        let is_since = self.since.is_some();
+        SourcePoint { name, at: at.to_string(), is_since, flags, revision, time: view.time() }
     }
 
     /// Prints the plan, and fails if it skips all that was selected. Returns false for a dry run.
     fn present(&self, context: &CommandContext, plan: &Plan) -> Result<bool, Failure> {
         render::print_plan(context, plan, self.dry_run)?;
-        if plan.changes() == 0 && self.view.at().is_none() && !self.stuck {
+        if plan.changes() == 0 && self.view.at().is_none() && self.since.is_none() && !self.stuck {
             info_line!(
-                "note: `lifeboat inspect deleted` lists earlier deletions, each with its --at"
+                "note: `lifeboat inspect deleted` lists earlier deletions, each with its command"
             );
             if self.replace {
                 info_line!(

@@ -9,4 +9,4 @@ mod volume;
 
 pub use client::Client;
 pub use execute::{ObjectFailure, Report, execute};
-pub use live::{count_lost, read_live};
+pub use live::{find_lost, read_live};

@@ -2,16 +2,18 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use inspect::{ObjectError, View};
+use inspect::{ObjectError, Selection, View};
 use kube_objects::{Catalog, MASK, Resource, convert_to_stable};
 use serde_json::{Value, json};
 
 use crate::{
     collect::{Collected, Role, find_owner, resource_of},
+    copy,
     error::UndeleteError,
     object::{self, ACCOUNTS, CRDS, NAMESPACES, SECRETS, VOLUMES, list, text},
     order,
-    plan::{Action, ObjectId, Plan, SkipReason, Warning},
+    plan::{Action, Entry, ObjectId, Plan, SkipReason, Warning},
+    releases,
     warnings::argo_applications,
 };
 
@@ -55,11 +57,13 @@ pub struct Backup {
     positions: HashMap<ObjectId, usize>,
     /// The objects that owner references can name, by their uid in the backup.
     pub(crate) owners: HashMap<String, ObjectId>,
-    /// Owners and claims that were not collected or are disposable, with their `apiVersion`.
+    /// Owners, claims and Helm records that were not collected or are disposable, with their `apiVersion`.
     #[cfg_attr(not(feature = "api"), allow(dead_code))]
     pub(crate) related: BTreeMap<ObjectId, String>,
-    /// Collected keys that are not objects.
-    pub(crate) plain_keys: Vec<(Vec<u8>, SkipReason)>,
+    /// Collected keys that are not objects, or are not copied.
+    pub(crate) omitted: Vec<Entry>,
+    /// Whether the objects were moved to another namespace.
+    pub(crate) is_copy: bool,
     pub(crate) warnings: Vec<Warning>,
     /// The objects whose encryption key is not available.
     undecryptable: BTreeSet<ObjectId>,
@@ -83,6 +87,8 @@ impl Backup {
                 related.extend(api_version_of(resource).map(|version| (id.clone(), version)));
                 owners.entry(text(&owner["uid"]).to_owned()).or_insert(id);
             }
+            let successors = releases::list_successors(&it.id).into_iter();
+            related.extend(successors.map(|record| (record, "v1".to_owned())));
             if it.id.resource == VOLUMES {
                 related.extend(object::claim_of(&it.value).map(|claim| (claim, "v1".to_owned())));
             }
@@ -101,7 +107,7 @@ impl Backup {
         let catalog = view.catalog()?;
         let key_under_prefix = |path: &str| [catalog.prefix(), path.as_bytes()].concat();
         let internal = ["/ranges/", "/masterleases/", "/peerserverleases/"].map(key_under_prefix);
-        let (mut objects, mut plain_keys) = (Vec::new(), Vec::new());
+        let (mut objects, mut omitted) = (Vec::new(), Vec::new());
         let mut undecryptable = BTreeSet::new();
         for item in &collected.items {
             let key = item.kv.key.to_vec();
@@ -110,7 +116,8 @@ impl Backup {
             else {
                 let is_internal = internal.iter().any(|prefix| key.starts_with(prefix));
                 let reason = if is_internal { SkipReason::Managed } else { SkipReason::PlainKey };
-                plain_keys.push((key, reason));
+                let action = Action::Skip(reason);
+                omitted.push(Entry { key, object: None, action, is_selected: true });
                 continue;
             };
             let head = view.metadata(&item.kv);
@@ -141,11 +148,50 @@ impl Backup {
         let system = view.keys().get(&key_under_prefix("/namespaces/kube-system"));
         let system = system.and_then(|kv| view.metadata(&kv).ok().flatten());
         Ok(Self {
-            plain_keys,
+            omitted,
             warnings: collected.warnings.clone(),
             cluster_uid: system.map(|namespace| object::uid(&namespace).to_owned()),
             argo_applications: argo_applications(view, catalog),
             undecryptable,
+            ..Self::new(objects, catalog)
+        })
+    }
+
+    /// Turns the selected namespace, or the selected part of it, into a copy with another name.
+    pub fn into_copy(
+        mut self,
+        catalog: &Catalog,
+        selection: &Selection,
+        name: &str,
+    ) -> Result<Self, UndeleteError> {
+        let selected = self.objects.iter().filter(|it| it.role == Role::Selected);
+        let namespaces: BTreeSet<_> =
+            selected.filter_map(|it| copy::namespace_of(&it.id)).collect();
+        let original = namespaces.first().filter(|only| namespaces.len() == 1 && **only != name);
+        let original = (*original.ok_or(UndeleteError::NotOneNamespace)?).to_owned();
+        let kind = selection.target_text().and_then(|target| target.split('/').next());
+        let named = kind.and_then(|kind| catalog.find(kind).ok()).map(Resource::name);
+        let mut objects = Vec::new();
+        for it in self.objects {
+            match copy::reason_to_omit(&it, &original, named.as_deref()) {
+                Some(reason) => self.omitted.push(Entry {
+                    key: it.key,
+                    object: Some(it.id),
+                    action: Action::Skip(reason),
+                    is_selected: it.role == Role::Selected,
+                }),
+                None => objects.push(it),
+            }
+        }
+        copy::adapt(&mut objects, catalog, &original, name);
+        self.warnings.push(Warning::CopyRuns);
+        Ok(Self {
+            omitted: self.omitted,
+            is_copy: true,
+            warnings: self.warnings,
+            cluster_uid: self.cluster_uid,
+            argo_applications: self.argo_applications,
+            undecryptable: self.undecryptable.iter().map(|id| copy::rename(id, name)).collect(),
             ..Self::new(objects, catalog)
         })
     }

@@ -3,15 +3,47 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use etcd_schema::KeyValue;
-use inspect::{Selection, View};
+use inspect::{Release, Selection, View};
 use kube_objects::{Catalog, Resource};
 use serde_json::Value;
 
 use crate::{
     error::UndeleteError,
-    object::{self, ACCOUNTS, CLAIMS, CRDS, NAMESPACES, SECRETS, STATEFUL_SETS},
+    object::{self, ACCOUNTS, CLAIMS, CRDS, NAMESPACES, SECRETS, SERVICES, STATEFUL_SETS},
     plan::{ObjectId, Warning},
 };
+
+/// A state of the source, and what is taken from it.
+#[derive(Clone, Debug)]
+pub struct State {
+    /// The state.
+    pub view: View,
+    pub(crate) selection: Option<Selection>,
+    /// Selected in addition.
+    pub(crate) keys: Vec<Vec<u8>>,
+    /// Their objects belong to the selection, wherever they are.
+    pub(crate) releases: BTreeSet<Release>,
+    /// What its choice omits.
+    pub warnings: Vec<Warning>,
+}
+
+impl State {
+    /// Takes everything that a selection matches.
+    pub fn new(view: View, selection: &Selection) -> Self {
+        Self { selection: Some(selection.clone()), ..Self::of_keys(view, Vec::new()) }
+    }
+
+    pub(crate) fn of_keys(view: View, keys: Vec<Vec<u8>>) -> Self {
+        Self { view, selection: None, keys, releases: BTreeSet::new(), warnings: Vec::new() }
+    }
+
+    /// Returns the view of the first state, able to read the objects of all.
+    pub fn merge_views(states: &[Self]) -> View {
+        let mut view = states[0].view.clone();
+        states[1..].iter().for_each(|later| view.learn_from(&later.view));
+        view
+    }
+}
 
 /// Why a key was collected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -19,7 +51,8 @@ pub enum Role {
     /// The selection matches it.
     Selected,
     /// It is in a collected namespace, an object of a collected CRD, owned by a collected object,
-    /// or the volume of a collected claim.
+    /// the volume of a collected claim, the Endpoints of a collected Service, or a part of a Helm
+    /// release.
     Belongs,
     /// A collected object needs it: its namespace, its CRD, a token's account, a StatefulSet's
     /// claim. It is created if it is missing, but never replaced, and its contents are not
@@ -41,7 +74,7 @@ pub struct Item<'v> {
 /// The result of [`collect`].
 #[derive(Clone, Debug)]
 pub struct Collected<'v> {
-    /// In key order. Never empty.
+    /// In key order.
     pub items: Vec<Item<'v>>,
     /// Why items may be missing.
     pub warnings: Vec<Warning>,
@@ -49,30 +82,56 @@ pub struct Collected<'v> {
 
 /// Collects the selected keys and those that belong to them. Values that cannot be read are
 /// collected too, but their references cannot be followed.
-pub fn collect<'v>(view: &'v View, selection: &Selection) -> Result<Collected<'v>, UndeleteError> {
-    let filter = selection.resolve(view)?;
-    let mut collector = Collector { view, items: BTreeMap::new(), pending: Vec::new() };
-    for kv in view.keys().range(&filter.common_prefix()) {
-        if filter.matches_key(kv.key) && view.matches_labels(&filter, &kv)? {
-            collector.add(kv, Role::Selected);
+///
+/// The states are oldest first. A key is taken from the first that selects it, or else has it.
+pub fn collect(states: &[State]) -> Result<Collected<'_>, UndeleteError> {
+    let (mut items, mut unreadable) = (BTreeMap::<&[u8], Item<'_>>::new(), BTreeSet::new());
+    for state in states {
+        for (key, item) in collect_state(state, &mut unreadable)? {
+            if items.get(key).is_none_or(|known| item.role < known.role) {
+                items.insert(key, item);
+            }
         }
     }
+    let mut warnings: Vec<_> = states.iter().flat_map(|state| state.warnings.clone()).collect();
+    let count = unreadable.into_iter().filter(|key| !items.contains_key(key)).count();
+    warnings.extend((count > 0).then_some(Warning::UnknownOwnership { count }));
+    Ok(Collected { items: items.into_values().collect(), warnings })
+}
+
+/// Adds to `unreadable` the keys whose owners are unknown.
+fn collect_state<'v>(
+    state: &'v State,
+    unreadable: &mut BTreeSet<&'v [u8]>,
+) -> Result<BTreeMap<&'v [u8], Item<'v>>, UndeleteError> {
+    let view = &state.view;
+    let mut collector = Collector { view, items: BTreeMap::new(), pending: Vec::new() };
+    let mut is_key = false;
+    if let Some(selection) = &state.selection {
+        let filter = selection.resolve(view)?;
+        is_key = filter.key.is_some();
+        for kv in view.keys().range(&filter.common_prefix()) {
+            if filter.matches_key(kv.key) && view.matches_labels(&filter, &kv)? {
+                collector.add(kv, Role::Selected);
+            }
+        }
+    }
+    for kv in state.keys.iter().filter_map(|key| view.keys().get(key)) {
+        collector.add(kv, Role::Selected);
+    }
     if collector.items.is_empty() {
-        let is_key = filter.key.is_some();
         return Err(UndeleteError::NothingSelected { revision: view.revision(), is_key });
     }
-    let mut warnings = Vec::new();
     if collector.items.values().any(|item| item.id.is_some()) {
         let catalog = view.catalog()?;
+        collector.add_releases(catalog, &state.releases);
         let mut owned = OwnerIndex::build(view, catalog, collector.items.values());
         while let Some(item) = collector.pending.pop() {
             collector.follow(catalog, &item, &mut owned);
         }
-        let unknown = owned.unreadable.iter().filter(|key| !collector.items.contains_key(**key));
-        let count = unknown.count();
-        warnings.extend((count > 0).then_some(Warning::UnknownOwnership { count }));
+        unreadable.extend(owned.unreadable);
     }
-    Ok(Collected { items: collector.items.into_values().collect(), warnings })
+    Ok(collector.items)
 }
 
 struct Collector<'v> {
@@ -98,6 +157,19 @@ impl<'v> Collector<'v> {
         }
     }
 
+    fn add_releases(&mut self, catalog: &Catalog, releases: &BTreeSet<Release>) {
+        if releases.is_empty() {
+            return;
+        }
+        let view = self.view;
+        for kv in view.keys().range(catalog.prefix()).filter(|kv| view.locate(kv.key).is_some()) {
+            let release = view.metadata(&kv).ok().flatten().and_then(|it| Release::of_object(&it));
+            if release.is_some_and(|release| releases.contains(&release)) {
+                self.add(kv, Role::Belongs);
+            }
+        }
+    }
+
     fn follow(&mut self, catalog: &Catalog, item: &Item<'v>, owned: &mut OwnerIndex<'v>) {
         let (view, Some(id)) = (self.view, &item.id) else { return };
         let namespace = id.namespace.as_deref();
@@ -119,14 +191,22 @@ impl<'v> Collector<'v> {
         if item.role == Role::Needed {
             return;
         }
-        for prefix in object::claim_prefixes(id, &value) {
+        if id.resource == SERVICES {
+            let endpoints = ObjectId::new("endpoints", namespace, &id.name);
+            self.add_object(catalog, &endpoints, Role::Belongs);
+        }
+        let claims = object::claim_prefixes(id, &value).into_iter().map(|it| (it, Role::Needed));
+        let records = object::record_of(id).map(|(release, _)| {
+            (ObjectId::new(&id.resource, namespace, &release.record_prefix()), Role::Belongs)
+        });
+        for (prefix, role) in claims.chain(records) {
             let Some(start) = key_of(catalog, &prefix) else {
                 continue;
             };
-            let claims = view.keys().range(&start);
+            let numbered = view.keys().range(&start);
             let is_ordinal = |rest: &[u8]| rest.iter().all(u8::is_ascii_digit);
-            for kv in claims.filter(|kv| is_ordinal(&kv.key[start.len()..])) {
-                self.add(kv, Role::Needed);
+            for kv in numbered.filter(|kv| is_ordinal(&kv.key[start.len()..])) {
+                self.add(kv, role);
             }
         }
         for prefix in content_prefixes(catalog, id) {

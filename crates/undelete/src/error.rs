@@ -18,6 +18,15 @@ pub enum UndeleteError {
         /// Whether the target is an etcd key.
         is_key: bool,
     },
+    /// The period has no deletion of the selection.
+    #[error("found no deletion of the selection in that period")]
+    NothingDeleted,
+    /// The deleted objects are spread over more points than are downloaded.
+    #[error("the deleted objects need more than {0} separate points of the source")]
+    TooManyStates(usize),
+    /// A copy has no single original.
+    #[error("a copy needs a selection in exactly one namespace, and a different name")]
+    NotOneNamespace,
     /// Only plain etcd keys are selected, which no API server can write.
     #[error("the selection contains only plain etcd keys, not Kubernetes objects")]
     PlainKeys,
@@ -68,12 +77,16 @@ impl Explain for UndeleteError {
     fn kind(&self) -> FailureKind {
         match self {
             Self::Inspect(error) => error.kind(),
-            Self::PlainKeys | Self::Kubeconfig(_) => FailureKind::Settings,
+            Self::PlainKeys
+            | Self::Kubeconfig(_)
+            | Self::NotOneNamespace
+            | Self::TooManyStates(_) => FailureKind::Settings,
             Self::DirectoryExists(_) | Self::Undecryptable { .. } => FailureKind::Refused,
             Self::Unreachable { .. } => FailureKind::ClusterUnreachable,
-            Self::NothingSelected { .. } | Self::Manifests { .. } | Self::Unauthorized { .. } => {
-                FailureKind::Failed
-            }
+            Self::NothingSelected { .. }
+            | Self::NothingDeleted
+            | Self::Manifests { .. }
+            | Self::Unauthorized { .. } => FailureKind::Failed,
         }
     }
 
@@ -84,7 +97,12 @@ impl Explain for UndeleteError {
                 "select all keys that start with it with `--prefix`",
                 "find the key and the time of the deletion with `lifeboat inspect deleted`"
             ),
-            Self::NothingSelected { .. } => {
+            Self::TooManyStates(_) => advise!(
+                "select fewer objects",
+                "undo one part of the period at a time with `--until TIME`"
+            ),
+            Self::NotOneNamespace => advise!("select `namespace/NAME`, or pass `--namespace NAME`"),
+            Self::NothingSelected { .. } | Self::NothingDeleted => {
                 advise!(
                     "find the name and the time of the deletion with `lifeboat inspect deleted`"
                 )

@@ -1,7 +1,7 @@
 //! Recreates deleted Kubernetes objects and etcd keys.
 //!
 //! ```text
-//!   View ──collect──▶ Collected ──Backup::read──▶ Backup ─┬─plan──▶ Plan ──▶ API server, or files
+//!   States ──collect──▶ Collected ──Backup::read──▶ Backup ─┬─plan──▶ Plan ──▶ API server, or files
 //!                                       API server ──▶ Live ─┘
 //! ```
 //!
@@ -14,6 +14,8 @@
 pub mod api;
 mod backup;
 mod collect;
+mod compare;
+mod copy;
 mod error;
 mod holds;
 mod manifests;
@@ -24,16 +26,21 @@ mod planner;
 mod point;
 mod prepare;
 mod raw;
+mod releases;
+mod since;
 mod stuck;
 mod warnings;
 
 pub use backup::{Backup, Object};
-pub use collect::{Collected, Item, Role, collect};
+pub use collect::{Collected, Item, Role, State, collect};
 pub use error::UndeleteError;
 pub use manifests::{check_directory, write_manifests};
-pub use plan::{Action, Entry, ObjectId, Plan, SkipReason, SourcePoint, Target, Warning};
+pub use plan::{
+    Action, Entry, ObjectId, Plan, SkipReason, SourcePoint, Target, Warning, list_some,
+};
 pub use planner::{Live, plan};
 pub use point::{ChosenView, Reason, choose_view};
 pub use raw::report::{EtcdError, EtcdSkip, EtcdWarning, Unusable};
-pub use raw::{RawUndelete, count_lost_keys};
+pub use raw::{RawUndelete, find_lost_keys};
+pub use since::{Since, choose_since};
 pub use stuck::StuckUndelete;

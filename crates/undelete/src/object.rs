@@ -1,10 +1,12 @@
 //! Reads the fields of Kubernetes objects that link them to each other.
 
+use inspect::Release;
 use serde_json::Value;
 
 use crate::plan::ObjectId;
 
 pub(crate) const ACCOUNTS: &str = "serviceaccounts";
+pub(crate) const ADMISSION_GROUP: &str = "admissionregistration.k8s.io";
 pub(crate) const CLAIMS: &str = "persistentvolumeclaims";
 pub(crate) const CRDS: &str = "customresourcedefinitions.apiextensions.k8s.io";
 pub(crate) const EVENTS: [&str; 2] = ["events", "events.events.k8s.io"];
@@ -59,6 +61,11 @@ pub(crate) fn is_disposable(id: &ObjectId, object: &Value) -> bool {
 
 pub(crate) fn annotation<'a>(object: &'a Value, name: &str) -> Option<&'a str> {
     object["metadata"]["annotations"][name].as_str()
+}
+
+/// The Helm release and the revision that the object records.
+pub(crate) fn record_of(id: &ObjectId) -> Option<(Release, u32)> {
+    Release::of_record(&id.resource, id.namespace.as_deref(), &id.name)
 }
 
 /// The volume of a claim.
@@ -205,6 +212,15 @@ pub(crate) fn remove_where(object: &mut Value, pointer: &str, is_removed: impl F
     if let Some(Value::Object(fields)) = object.pointer_mut(pointer) {
         fields.retain(|name, _| !is_removed(name));
     }
+}
+
+/// The items of the list at a JSON pointer.
+pub(crate) fn items_mut<'a>(object: &'a mut Value, pointer: &str) -> &'a mut [Value] {
+    object
+        .pointer_mut(pointer)
+        .and_then(Value::as_array_mut)
+        .map(Vec::as_mut_slice)
+        .unwrap_or_default()
 }
 
 pub(crate) fn remove(object: &mut Value, pointer: &str, names: &[&str]) {

@@ -7,7 +7,10 @@ use std::collections::HashMap;
 
 use crate::{
     backup::Object,
-    object::{self, ACCOUNTS, CLAIMS, CRDS, JOBS, NAMESPACES, PODS, SECRETS, VOLUMES, text},
+    object::{
+        self, ACCOUNTS, ADMISSION_GROUP, CLAIMS, CRDS, JOBS, NAMESPACES, PODS, SECRETS, VOLUMES,
+        text,
+    },
 };
 
 /// Objects up to this stage are required by others, and keep their place even as owners.
@@ -18,7 +21,9 @@ const MAX_DEPTH: usize = 32;
 
 fn stage(it: &Object) -> u8 {
     match (it.id.resource.as_str(), it.id.split_resource().1) {
-        _ if it.is_custom => 10,
+        _ if it.is_custom => 11,
+        // Helm must not see a deployed release before its objects exist.
+        _ if object::record_of(&it.id).is_some() => 13,
         (CRDS, _) => 0,
         (NAMESPACES, _) => 1,
         (_, "scheduling.k8s.io" | "storage.k8s.io" | "node.k8s.io") => 2,
@@ -28,11 +33,13 @@ fn stage(it: &Object) -> u8 {
         // Only users who have a role's permissions may bind it before it exists.
         (CLAIMS | "roles.rbac.authorization.k8s.io", _) => 6,
         ("clusterroles.rbac.authorization.k8s.io", _) => 6,
-        (PODS | JOBS | "replicationcontrollers", _) => 8,
-        (_, "apps" | "batch") => 9,
+        // A quota limits the Pods that follow. It may be below what the earlier objects had used.
+        ("resourcequotas", _) => 8,
+        (PODS | JOBS | "replicationcontrollers", _) => 9,
+        (_, "apps" | "batch") => 10,
         // These would reject or disturb the other objects until their servers run.
-        ("resourcequotas", _) => 11,
-        (_, "autoscaling" | "admissionregistration.k8s.io" | "apiregistration.k8s.io") => 11,
+        (_, "autoscaling" | "apiregistration.k8s.io") => 12,
+        (_, ADMISSION_GROUP) => 14,
         _ => 7,
     }
 }

@@ -1,8 +1,9 @@
 //! The plan that is shown before anything is changed. It contains names, but no values.
 
-use std::fmt;
+use std::{collections::HashSet, fmt};
 
 use advice::quote;
+use inspect::Release;
 use jiff::Timestamp;
 use kube_objects::ObjectRef;
 use serde::{Serialize, Serializer};
@@ -21,9 +22,16 @@ pub struct Plan {
     pub entries: Vec<Entry>,
     /// How the result may differ from what the user expects.
     pub warnings: Vec<Warning>,
+    /// The former uids of owners that have or will get a new one.
+    #[serde(skip)]
+    pub former_owners: HashSet<String>,
 }
 
 impl Plan {
+    pub(crate) fn empty(source: SourcePoint, target: Target, warnings: Vec<Warning>) -> Self {
+        Self { source, target, entries: Vec::new(), warnings, former_owners: HashSet::new() }
+    }
+
     /// The number of entries that write something.
     pub fn changes(&self) -> usize {
         self.entries.iter().filter(|entry| entry.action.writes()).count()
@@ -43,6 +51,11 @@ impl Plan {
     /// Whether the target is known not to be the cluster that was backed up.
     pub fn is_for_other_cluster(&self) -> bool {
         self.warnings.iter().any(|warning| matches!(warning, Warning::OtherCluster { .. }))
+    }
+
+    /// Whether the target is, or may be, another cluster.
+    pub fn may_be_for_other_cluster(&self) -> bool {
+        self.is_for_other_cluster() || self.warnings.contains(&Warning::UnverifiedCluster)
     }
 
     /// The first selected entry, if all of them are skipped as a matter of routine. Carrying out
@@ -68,10 +81,26 @@ pub struct SourcePoint {
     /// The value of `--at` that selects it again, whatever is backed up later.
     #[serde(skip)]
     pub at: String,
+    /// Whether objects are also taken from later points, so that `at` is the value of `--since`.
+    #[serde(skip)]
+    pub is_since: bool,
+    /// The flags that select the source and the cluster again, each after a space.
+    #[serde(skip)]
+    pub flags: String,
     /// Its etcd revision.
     pub revision: Revision,
     /// Its time, if that is known.
     pub time: Option<Timestamp>,
+}
+
+impl SourcePoint {
+    /// The command that undeletes one object from the same state.
+    pub(crate) fn command(&self, kind: &str, namespace: Option<&str>, name: &str) -> String {
+        let target = quote(&format!("{kind}/{name}"));
+        let namespace = namespace.map(|it| format!(" -n {}", quote(it))).unwrap_or_default();
+        let flag = if self.is_since { "since" } else { "at" };
+        format!("lifeboat undelete {target}{namespace} --{flag} {}", quote(&self.at))
+    }
 }
 
 /// Where an undelete writes.
@@ -172,10 +201,21 @@ pub enum Action {
     Rebind,
     /// It exists, and is overwritten.
     Replace,
+    /// It has survived its owner, and is linked to the restored one.
+    Relink,
+    /// It is the record of an uninstalled Helm release, and gets its former status back.
+    Reinstate,
     /// It is Terminating, and its deletion mark is removed.
     CancelDeletion,
     /// It exists, and is left alone.
     Exists,
+    /// Another object with other content has its name, and is left alone.
+    Differs {
+        /// The paths of the fields that differ.
+        fields: Vec<String>,
+        /// The command that replaces it, if that is possible.
+        command: Option<String>,
+    },
     /// It is not written.
     Skip(SkipReason),
 }
@@ -183,7 +223,7 @@ pub enum Action {
 impl Action {
     /// Whether it changes the target.
     pub fn writes(&self) -> bool {
-        !matches!(self, Self::Exists | Self::Skip(_))
+        !matches!(self, Self::Exists | Self::Differs { .. } | Self::Skip(_))
     }
 
     /// Whether it skips something that should be restored.
@@ -246,6 +286,12 @@ pub enum SkipReason {
     /// Replacing the StatefulSet would scale it down, under `whenScaled: Delete`.
     #[error("replacing it would scale it down and delete claims (whenScaled: Delete)")]
     WouldDeleteClaims,
+    /// It is the record of a Helm release whose history has changed.
+    #[error("Helm has installed or upgraded the release since")]
+    ReleaseChanged,
+    /// In a copy, it could take something from the original.
+    #[error("not copied, to protect the original")]
+    NotCopied,
     /// It cannot be written directly to etcd.
     #[error(transparent)]
     #[serde(untagged)]
@@ -257,7 +303,14 @@ impl SkipReason {
     pub fn is_problem(&self) -> bool {
         match self {
             Self::Etcd(reason) => reason.is_problem(),
-            _ => !matches!(self, Self::Managed | Self::Transient | Self::WouldRunAgain),
+            _ => !matches!(
+                self,
+                Self::Managed
+                    | Self::Transient
+                    | Self::WouldRunAgain
+                    | Self::ReleaseChanged
+                    | Self::NotCopied
+            ),
         }
     }
 }
@@ -319,10 +372,47 @@ pub enum Warning {
     #[error("{object} is restored without the reference to its owner {owner}, which is gone")]
     OwnerMissing { object: ObjectId, owner: String },
     #[error(
-        "{object} still refers to its deleted owner, so the garbage collector will delete it; \
-         undelete again when it is gone"
+        "other deletions are not undone; still missing ({}): {}; to restore these too, pass \
+         --since {}",
+        .missing.len(),
+        list_some(.missing, 50),
+        quote(.since)
     )]
-    AboutToBeCollected { object: ObjectId },
+    StillMissing { missing: Vec<String>, since: String },
+    #[error(
+        "{release} is marked as uninstalling at this point, so Helm cannot upgrade it; for its \
+         deployed state, run: lifeboat undelete {} -n {}",
+        quote(&["helm/", release.name.as_str()].concat()),
+        quote(&release.namespace)
+    )]
+    ReleaseUninstalling { release: Release },
+    #[error(
+        "{release} was installed or upgraded after this point, so its history may not match the \
+         restored objects; check it with `helm history`"
+    )]
+    ReleaseChanged { release: Release },
+    #[error(
+        "webhook {webhook} of {configuration} may reject its own server, which is among these \
+         objects. If it does, run this, repeat the undelete, and set the policy back to Fail once \
+         the server runs: {command}"
+    )]
+    WebhookWithoutServer { configuration: ObjectId, webhook: String, command: String },
+    #[error(
+        "the API server dropped {} of {}; update the CRD or the cluster, then repeat the command \
+         with --replace",
+        list_some(.fields, 20),
+        list_some(.objects, 5)
+    )]
+    FieldsDropped { fields: Vec<String>, objects: Vec<ObjectId> },
+    #[error("Pod Security may reject the Pods of {object}: {cause}")]
+    PodsRejected { object: ObjectId, cause: String },
+    #[error("{object} was not restored, so its workload cannot be rolled back to it: {cause}")]
+    HistoryDropped { object: ObjectId, cause: String },
+    #[error(
+        "the copy gets empty volumes and no external addresses, and its CronJobs are suspended; \
+         its other workloads start with the original's Secrets, and can reach the same systems"
+    )]
+    CopyRuns,
     #[error("{object} will be rejected: its {address} now belongs to {holder}")]
     AddressTaken { object: ObjectId, address: String, holder: ObjectId },
     #[error("{object} is not replaced: overwriting this kind of object is unsafe")]
@@ -360,4 +450,13 @@ pub enum Warning {
     #[error(transparent)]
     #[serde(untagged)]
     Etcd(EtcdWarning),
+}
+
+/// Joins at most `max` items, and counts the others.
+pub fn list_some(items: &[impl ToString], max: usize) -> String {
+    let listed: Vec<_> = items.iter().take(max).map(ToString::to_string).collect();
+    match items.len() - listed.len() {
+        0 => listed.join(", "),
+        more => format!("{} and {more} more", listed.join(", ")),
+    }
 }

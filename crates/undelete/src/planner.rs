@@ -7,10 +7,11 @@ use serde_json::Value;
 use crate::{
     backup::{Backup, Object},
     collect::Role,
+    compare,
     holds::{self, Holds},
     object::{self, CLAIMS, CRDS, EVENTS, JOBS, NAMESPACES, PODS, SERVICES, VOLUMES, text},
     plan::{Action, Entry, ObjectId, Plan, SkipReason, SourcePoint, Target, Warning},
-    prepare, warnings,
+    prepare, releases, warnings,
 };
 
 /// What the cluster has now. The default is an empty cluster.
@@ -22,8 +23,10 @@ pub struct Live {
     pub errors: HashMap<ObjectId, String>,
     /// Objects whose resource is not served in their version.
     pub not_served: HashSet<ObjectId>,
-    /// All Services, if the backup has any.
+    /// All Services, if a Service or a workload is missing.
     pub services: Vec<Value>,
+    /// All configurations of admission webhooks, in the same case.
+    pub webhook_configurations: Vec<(ObjectId, Value)>,
     /// The uid of the kube-system namespace.
     pub cluster_uid: Option<String>,
 }
@@ -59,8 +62,12 @@ pub fn plan(
     planner.link_claims();
     planner.block_dependents();
     planner.leave_unclaimed_volumes();
+    let former_owners = planner.list_former_owners();
+    planner.judge_existing(&former_owners, &source);
+    let about_releases = releases::judge_records(&mut planner);
 
     let mut warnings: Vec<Warning> = warnings::of(&planner, &source);
+    warnings.extend(about_releases);
     warnings.extend(backup.warnings.iter().cloned());
     let objects = backup.objects().iter().zip(planner.actions);
     let objects = objects.map(|(it, action)| Entry {
@@ -69,14 +76,8 @@ pub fn plan(
         action,
         is_selected: it.role == Role::Selected,
     });
-    let keys = backup.plain_keys.iter().cloned();
-    let keys = keys.map(|(key, reason)| Entry {
-        key,
-        object: None,
-        action: Action::Skip(reason),
-        is_selected: true,
-    });
-    Plan { source, target, entries: objects.chain(keys).collect(), warnings }
+    let entries = objects.chain(backup.omitted.iter().cloned()).collect();
+    Plan { source, target, entries, warnings, former_owners }
 }
 
 pub(crate) struct Planner<'a> {
@@ -105,9 +106,13 @@ impl Planner<'_> {
             return Action::Skip(reason);
         }
         if let Some(error) = self.live.errors.get(&it.id) {
-            // A namespace's administrator may not be allowed to read CRDs or the namespace itself.
+            let has_claim = || {
+                object::claim_of(&it.value).is_some_and(|id| self.live.objects.contains_key(&id))
+            };
+            // A namespace's administrator may not be allowed to read cluster-scoped objects.
             return match it.id.resource.as_str() {
                 CRDS | NAMESPACES if it.role == Role::Needed => Action::Exists,
+                VOLUMES if it.role != Role::Selected && has_claim() => Action::Exists,
                 _ => Action::Skip(SkipReason::Unreadable {
                     cause: format!("cannot check whether it exists: {error}"),
                 }),
@@ -124,7 +129,8 @@ impl Planner<'_> {
         if object::is_terminating(live) {
             return Action::Skip(SkipReason::Terminating);
         }
-        let is_replaced = self.replace && it.role != Role::Needed && is_replaceable(it);
+        let is_replaced =
+            self.replace && it.role != Role::Needed && is_replaceable(&it.id, &it.value);
         match unreadable {
             Some(reason) if is_replaced || object::is_unfinished(live) => Action::Skip(reason),
             Some(_) => Action::Exists,
@@ -149,7 +155,7 @@ impl Planner<'_> {
             && !object::contains(live, &prepare::for_creation(&it.id, &it.value, false))
     }
 
-    fn is_named(&self, it: &Object) -> bool {
+    pub(crate) fn is_named(&self, it: &Object) -> bool {
         self.is_single && it.role == Role::Selected
     }
 
@@ -277,24 +283,59 @@ impl Planner<'_> {
             };
         }
     }
+
+    fn list_former_owners(&self) -> HashSet<String> {
+        let is_former = |(uid, id): &(&String, &ObjectId)| match self.live.objects.get(*id) {
+            Some(owner) => object::uid(owner) != uid.as_str(),
+            None => self.action(id) == Some(&Action::Create),
+        };
+        self.backup.owners.iter().filter(is_former).map(|(uid, _)| uid.clone()).collect()
+    }
+
+    /// Finds the existing objects that are not the deleted ones, or that have lost their owner.
+    fn judge_existing(&mut self, former_owners: &HashSet<String>, source: &SourcePoint) {
+        let (backup, live) = (self.backup, self.live);
+        for (position, it) in backup.objects().iter().enumerate() {
+            let Some(existing) = live.objects.get(&it.id) else { continue };
+            if self.actions[position] != Action::Exists || it.unreadable.is_some() {
+                continue;
+            }
+            let refers_to = |uid: &str| object::owners(existing).iter().any(|it| it["uid"] == uid);
+            let owners = object::owners(&it.value).iter().map(|owner| text(&owner["uid"]));
+            let dangles = owners.clone().any(|uid| former_owners.contains(uid) && refers_to(uid));
+            // A deletion with `--cascade=orphan`, or an interrupted run, has removed the reference.
+            let is_orphan = owners.filter_map(|uid| backup.owners.get(uid)).any(|id| {
+                matches!(self.action(id), Some(Action::Create | Action::Finish))
+                    && !live.objects.get(id).is_some_and(|owner| refers_to(object::uid(owner)))
+            });
+            let source = Some(source).filter(|_| !backup.is_copy);
+            self.actions[position] =
+                match compare::judge_existing(&it.id, [&it.value, existing], source) {
+                    _ if dangles => Action::Relink,
+                    Action::Exists if is_orphan => Action::Relink,
+                    // The claim of a copy gets its volume later.
+                    _ if backup.is_copy && it.id.resource == CLAIMS => Action::Exists,
+                    action => action,
+                };
+        }
+    }
 }
 
 /// Replacing is an update in place, never a deletion. These kinds are not even updated: that could
 /// lose data (claims, volumes, CRDs), run something again, or invalidate a token.
-pub(crate) fn is_replaceable(it: &Object) -> bool {
-    ![CLAIMS, VOLUMES, CRDS, JOBS, PODS].contains(&it.id.resource.as_str())
-        && object::account_of_token(&it.id, &it.value).is_none()
-        && !is_rollout_history(it)
+pub(crate) fn is_replaceable(id: &ObjectId, stored: &Value) -> bool {
+    ![CLAIMS, VOLUMES, CRDS, JOBS, PODS].contains(&id.resource.as_str())
+        && object::account_of_token(id, stored).is_none()
+        && !is_rollout_history(id, stored)
 }
 
 /// Replacing the workload is enough: its controller then scales and renumbers these.
-pub(crate) fn is_rollout_history(it: &Object) -> bool {
-    [object::REPLICA_SETS, "controllerrevisions.apps"].contains(&it.id.resource.as_str())
-        && !object::owners(&it.value).is_empty()
+pub(crate) fn is_rollout_history(id: &ObjectId, stored: &Value) -> bool {
+    [object::REPLICA_SETS, "controllerrevisions.apps"].contains(&id.resource.as_str())
+        && !object::owners(stored).is_empty()
 }
 
 /// Whether the live object differs in anything but its status and the server's metadata.
 pub(crate) fn differs(it: &Object, live: &Value) -> bool {
-    let prepared = |value| prepare::for_creation(&it.id, value, false);
-    !object::is_equal(&prepared(&it.value), &prepared(live))
+    !compare::differing_fields(&it.id, &it.value, live).is_empty()
 }

@@ -12,15 +12,21 @@
 use etcd_schema::KeyValue;
 use history::RestorePoint;
 use inspect::{
-    Deletion, DeletionGroup, Follow, InspectError, Inspector, Occurrence, Selection, Stop,
-    Timeline, TimelineOptions, View, group_deletions,
+    Coverage, Deletion, DeletionGroup, Follow, InspectError, Inspector, ObjectName, Occurrence,
+    Selection, Stop, Timeline, TimelineOptions, View, group_deletions,
 };
 use jiff::{SignedDuration, Timestamp};
-use source::Notice;
+use source::{Notice, PastPoint};
 use std::{collections::HashSet, fmt};
 
+use crate::{
+    collect::State,
+    plan::{ObjectId, Warning},
+    releases,
+};
+
 /// How many backups are read in search of a deletion.
-const MAX_BACKUPS: usize = 30;
+pub(crate) const MAX_BACKUPS: usize = 30;
 
 /// How many more periods are read, at most, to warn of an earlier deletion. A gap ends them too.
 const EXTRA_PERIODS_MAX: usize = 2;
@@ -37,8 +43,8 @@ const REPLACEMENT_DELAY_MAX: SignedDuration = SignedDuration::from_hours(1);
 /// The state to undelete from.
 #[derive(Clone, Debug)]
 pub struct ChosenView {
-    /// The state.
-    pub view: View,
+    /// The state, with a warning if it leaves deleted objects missing.
+    pub state: State,
     /// The point that selects it again.
     pub at: RestorePoint,
     /// Why it was chosen.
@@ -80,15 +86,15 @@ impl fmt::Display for Reason {
 
 /// Chooses the state. Warnings are sent to the inspector's notices.
 ///
-/// `count_lost` is given keys of the latest state, and returns how many of them the cluster no
+/// `find_lost` is given keys of the latest state, and returns those that the cluster no
 /// longer has **as the same object**: they are missing, terminating, or have been recreated (with
-/// another uid, or another create revision in etcd). Counting the recreated ones is what makes a
+/// another uid, or another create revision in etcd). Including the recreated ones is what makes a
 /// repeated undelete choose the same state. A key that is given without a value and revisions is
 /// lost only if it is missing or terminating. It returns `None` if the cluster is not consulted.
 pub async fn choose_view<E: From<InspectError>>(
     inspector: &Inspector,
     selection: &Selection,
-    count_lost: impl AsyncFn(&View, &[KeyValue<'_>]) -> Result<Option<usize>, E>,
+    find_lost: impl AsyncFn(&View, &[KeyValue<'_>]) -> Result<Option<Vec<Vec<u8>>>, E>,
 ) -> Result<ChosenView, E> {
     let latest = inspector.view(&RestorePoint::Latest).await?;
     let mut options =
@@ -96,14 +102,15 @@ pub async fn choose_view<E: From<InspectError>>(
     loop {
         let timeline = inspector.timeline(&latest, selection, options).await?;
         let intact = timeline.intact_keys();
-        let lost = if intact.is_empty() { Some(0) } else { count_lost(&latest, &intact).await? };
+        let lost =
+            if intact.is_empty() { Some(Vec::new()) } else { find_lost(&latest, &intact).await? };
         let contents = intact.iter().filter(|kv| Some(kv.key) != timeline.container()).count();
         let last_created = intact.iter().map(|kv| kv.create_revision).max();
         let is_up_to_date = latest.point().is_some_and(|point| point.chosen.replay.is_some())
             && timeline
                 .until()
                 .is_some_and(|it| it.duration_until(Timestamp::now()) < HISTORY_LAG_MAX);
-        let pending = lost.unwrap_or(if is_up_to_date { 0 } else { contents });
+        let pending = lost.as_ref().map_or(if is_up_to_date { 0 } else { contents }, Vec::len);
         let is_consulted = lost.is_some();
         let mut search =
             Search { timeline, groups: Vec::new(), pending, is_consulted, last_created };
@@ -123,29 +130,60 @@ pub async fn choose_view<E: From<InspectError>>(
         for warning in search.list_warnings(chosen) {
             inspector.options.notices.emit(Notice::Doubt(warning));
         }
-        let opened = search.open(inspector, chosen).await?;
-        for earlier in search.list_earlier(chosen) {
-            let is_stored =
-                |key| [&opened.view, &latest].iter().any(|it| it.keys().get(key).is_some());
-            let gone = earlier.0.iter().filter(|it| !is_stored(&it.key));
-            // The objects of a deleted CRD cannot be looked up.
-            let (known, unknown): (Vec<_>, Vec<_>) =
-                gone.partition(|it| it.object.is_some() == latest.locate(&it.key).is_some());
-            let keys: Vec<_> =
-                known.iter().map(|it| KeyValue { key: &it.key, ..KeyValue::default() }).collect();
-            let missing = count_lost(&latest, &keys).await?.unwrap_or(keys.len()) + unknown.len();
-            if missing > 0 {
-                inspector.options.notices.emit(Notice::Doubt(format!(
-                    "an earlier deletion is not undone (keys: {missing}, {}); to undo it, pass \
-                     --at {}",
-                    earlier.start().describe_time(),
-                    advice::quote(&earlier.start().before.at.to_string())
-                )));
-                break;
-            }
+        let (view, at, reason) = search.open(inspector, chosen).await?;
+        let mut state = State::new(view, selection);
+        let undone = chosen.iter().flat_map(|&at| &search.groups[at].0).filter(|it| !it.is_routine);
+        let mut deleted = locate_all(&latest, &lost.unwrap_or_default());
+        deleted.extend(undone.filter_map(|it| it.object.clone()));
+        state.releases = releases::find_removed(&search.timeline, selection, &deleted);
+
+        // What was deleted, and is neither in the chosen state nor in the cluster.
+        let (mut gone, mut seen) = (search.timeline.deletions(), HashSet::new());
+        let is_stored =
+            |key: &[u8]| [&state.view, &latest].iter().any(|it| it.keys().get(key).is_some());
+        gone.retain(|it| !it.is_routine && !is_stored(&it.key) && seen.insert(it.key.clone()));
+        // The objects of a deleted CRD cannot be looked up.
+        let is_known = |it: &Deletion| it.object.is_some() == latest.locate(&it.key).is_some();
+        let known = gone.iter().filter(|it| is_known(it));
+        let keys: Vec<_> =
+            known.map(|it| KeyValue { key: &it.key, ..KeyValue::default() }).collect();
+        let lost = find_lost(&latest, &keys).await?;
+        if let Some(lost) = lost.map(HashSet::<Vec<u8>>::from_iter) {
+            gone.retain(|it| !is_known(it) || lost.contains(&it.key));
         }
-        return Ok(opened);
+        state.warnings.extend(gone.first().map(|first| Warning::StillMissing {
+            missing: gone.iter().map(name_deleted).collect(),
+            since: first.start.before.at.to_string(),
+        }));
+        return Ok(ChosenView { state, at, reason });
     }
+}
+
+fn name_deleted(deletion: &Deletion) -> String {
+    match &deletion.object {
+        Some(it) => ObjectId::new(&it.resource, it.namespace.as_deref(), &it.name).to_string(),
+        None => advice::quote_bytes(&deletion.key),
+    }
+}
+
+/// The objects among the keys.
+pub(crate) fn locate_all(view: &View, keys: &[Vec<u8>]) -> Vec<ObjectName> {
+    keys.iter().filter_map(|key| view.locate(key)).map(ObjectName::from).collect()
+}
+
+/// Whether the snapshot of a later view still has a point, so that nothing must be downloaded.
+pub(crate) fn is_at_hand(later: &View, point: &PastPoint) -> bool {
+    point.is_current_timeline && point.revision >= later.keys().compact_revision()
+}
+
+pub(crate) fn about_unreadable(coverage: &Coverage) -> Option<String> {
+    (coverage.unreadable > 0).then(|| {
+        format!(
+            "cannot read the labels or the deletion mark of some deleted objects ({}), so the \
+             deletion may have started earlier; pass --encryption-config FILE",
+            coverage.unreadable
+        )
+    })
 }
 
 struct Search {
@@ -190,19 +228,10 @@ impl Search {
     /// Returns true if older periods may have a deletion that is worth a warning.
     fn may_hide_deletion(&self) -> bool {
         let chosen = self.choose();
-        let is_all = match self.timeline.container() {
-            Some(_) => chosen.is_some() && chosen == self.find_container_deletion(),
-            None => self.timeline.is_named(),
-        };
-        !is_all && self.list_earlier(chosen).next().is_none()
-    }
-
-    /// The deletions before the chosen one whose keys did not all exist again afterwards.
-    fn list_earlier(&self, chosen: Option<usize>) -> impl Iterator<Item = &DeletionGroup> {
-        let (undone, earlier) = self.groups.split_at(chosen.map_or(0, |at| at + 1));
-        let again: HashSet<_> = undone.iter().flat_map(|it| &it.0).map(|it| &it.key).collect();
-        let is_gone = move |it: &Deletion| !it.is_recreated && !again.contains(&it.key);
-        earlier.iter().filter(move |group| group.0.iter().any(&is_gone))
+        match self.timeline.container() {
+            Some(_) => chosen.is_none() || chosen != self.find_container_deletion(),
+            None => !self.timeline.is_named(),
+        }
     }
 
     fn choose(&self) -> Option<usize> {
@@ -251,7 +280,7 @@ impl Search {
     }
 
     fn list_warnings(&self, chosen: Option<usize>) -> Vec<String> {
-        let (coverage, mut warnings) = (self.timeline.coverage(), Vec::new());
+        let (coverage, mut warnings) = (self.timeline.coverage(), Vec::<String>::new());
         let group = chosen.map(|at| &self.groups[at]);
         let is_terminating = self.last_created.is_none() && self.timeline.has_selected_keys();
         if group.map_or(is_terminating, |group| !group.is_start_known()) {
@@ -274,13 +303,7 @@ impl Search {
                 coverage.oldest, coverage.written
             ));
         }
-        if coverage.unreadable > 0 {
-            warnings.push(format!(
-                "cannot read the labels or the deletion mark of some deleted objects ({}), so the \
-                 deletion may have started earlier; pass --encryption-config FILE",
-                coverage.unreadable
-            ));
-        }
+        warnings.extend(about_unreadable(coverage));
         if group.is_some() && !self.is_consulted {
             warnings.push(
                 "the cluster was not consulted; if the deletion happened after the latest stored \
@@ -295,7 +318,7 @@ impl Search {
         &self,
         inspector: &Inspector,
         chosen: Option<usize>,
-    ) -> Result<ChosenView, InspectError> {
+    ) -> Result<(View, RestorePoint, Reason), InspectError> {
         let latest = self.timeline.view();
         let Some(start) = chosen.map(|at| self.groups[at].start()) else {
             let reason = match (self.pending, self.is_consulted) {
@@ -304,17 +327,15 @@ impl Search {
                 (_, false) => Reason::LatestHasKeys,
             };
             let at = latest.point().map_or(RestorePoint::Latest, |it| it.chosen.to_fixed_point());
-            return Ok(ChosenView { view: latest.clone(), at, reason });
+            return Ok((latest.clone(), at, reason));
         };
         let before = &start.before;
-        let is_at_hand =
-            before.is_current_timeline && before.revision >= latest.keys().compact_revision();
-        let view = if is_at_hand {
+        let view = if is_at_hand(latest, before) {
             latest.at_revision(before.revision)?
         } else {
             inspector.view(&before.at).await?
         };
         let reason = Reason::BeforeDeletion(Box::new(start.clone()));
-        Ok(ChosenView { view, at: before.at.clone(), reason })
+        Ok((view, before.at.clone(), reason))
     }
 }

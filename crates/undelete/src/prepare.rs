@@ -37,6 +37,8 @@ pub(crate) fn for_creation(id: &ObjectId, stored: &Value, is_custom: bool) -> Va
     // For a CRD without the status subresource, the status is part of the object.
     if !is_custom {
         remove(&mut value, "", &["status"]);
+    } else if stored["status"].is_object() {
+        value["status"] = status_at_generation(stored, 1);
     }
     match id.resource.as_str() {
         CLAIMS => {
@@ -78,6 +80,37 @@ pub(crate) fn for_creation(id: &ObjectId, stored: &Value, is_custom: bool) -> Va
         }
     }
     value
+}
+
+/// The status for a new object, whose generation has restarted. A larger observed generation would
+/// make the old status pass for the result of a later change.
+pub(crate) fn status_at_generation(stored: &Value, generation: i64) -> Value {
+    let mut status = stored["status"].clone();
+    let Some(old) = stored["metadata"]["generation"].as_i64() else { return status };
+    // Elsewhere than in the status itself and in conditions, the field may be about other objects.
+    let mut pending = vec![(&mut status, true)];
+    while let Some((value, is_own)) = pending.pop() {
+        match value {
+            Value::Array(items) => pending.extend(items.iter_mut().map(|item| (item, is_own))),
+            Value::Object(fields) => {
+                for (name, field) in fields {
+                    match field.as_i64().filter(|_| is_own && name == "observedGeneration") {
+                        Some(observed) => *field = (generation - i64::from(observed < old)).into(),
+                        None => pending.push((field, name == "conditions")),
+                    }
+                }
+            }
+            _ => {}
+        }
+    }
+    status
+}
+
+/// Lets the server assign a Service's cluster IP, unless it is headless.
+pub(crate) fn release_cluster_ip(service: &mut Value) {
+    if service["spec"]["clusterIP"] != "None" {
+        remove(service, "/spec", &["clusterIP", "clusterIPs"]);
+    }
 }
 
 /// Whether the Pod's author set the node. The scheduler's binding has no field manager.

@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 
 use etcd_live::{Connection, KeyRange, LiveError, Refusal};
 use etcd_schema::KeyValue;
-use inspect::{InspectError, ObjectError, View};
+use inspect::{InspectError, ObjectError, Release, View};
 use kube_encryption::{Keyring, is_encrypted};
 use kube_objects::{Catalog, is_being_deleted};
 use serde_json::Value;
@@ -30,6 +30,7 @@ use self::{
 };
 use crate::{
     collect::{Collected, Item, Role, key_of},
+    compare,
     holds::{self, Holds},
     object,
     plan::{Action, Entry, ObjectId, Plan, SkipReason, SourcePoint, Target, Warning},
@@ -72,7 +73,7 @@ impl<'v> RawUndelete<'v> {
         };
         let target = Target::Etcd { endpoints: vec![etcd.endpoint().to_string()] };
         let mut undelete = Self {
-            plan: Plan { source, target, entries: Vec::new(), warnings },
+            plan: Plan::empty(source, target, warnings),
             creations: Vec::new(),
             live: LiveObjects { etcd, keyring: view.keyring().clone() },
             catalog,
@@ -82,15 +83,17 @@ impl<'v> RawUndelete<'v> {
         let (mut missing, mut others, mut holds) = (Vec::new(), Vec::new(), Holds::default());
         for item in &items {
             let action = match existing.get(item.kv.key) {
-                Some(&mod_revision) => undelete.judge_existing(item, mod_revision).await?,
+                Some(&mod_revision) => undelete.judge_existing(view, item, mod_revision).await?,
                 None => match undelete.read_missing(view, item)? {
-                    Ok(creation) => match undelete.find_replaced_volume(view, item).await? {
-                        Some(volume) => Action::Skip(SkipReason::VolumeReplaced { volume }),
-                        None => {
-                            missing.push(creation);
-                            continue;
+                    Ok(creation) => {
+                        match undelete.find_replaced_volume(view, &items, item).await? {
+                            Some(volume) => Action::Skip(SkipReason::VolumeReplaced { volume }),
+                            None => {
+                                missing.push(creation);
+                                continue;
+                            }
                         }
-                    },
+                    }
                     Err(action) => action,
                 },
             };
@@ -226,17 +229,26 @@ impl<'v> RawUndelete<'v> {
 
     async fn judge_existing(
         &self,
+        view: &View,
         item: &Item<'_>,
         mod_revision: i64,
     ) -> Result<Action, LiveError> {
-        let is_marked = if item.id.is_none() {
-            false
-        } else if mod_revision == item.kv.mod_revision && !is_encrypted(item.kv.value) {
-            is_being_deleted(item.kv.value)
+        let Some(id) = &item.id else { return Ok(Action::Exists) };
+        let terminating = Action::Skip(SkipReason::Terminating);
+        if mod_revision == item.kv.mod_revision && !is_encrypted(item.kv.value) {
+            return Ok(if is_being_deleted(item.kv.value) { terminating } else { Action::Exists });
+        }
+        let Some(live) = self.read_live(id).await? else { return Ok(Action::Exists) };
+        let stored = read_stored(view, &item.kv);
+        Ok(if object::is_terminating(&live) {
+            terminating
+        } else if !stored.is_object() || !live.is_object() {
+            Action::Exists
+        } else if Release::is_uninstalled(&live) && !Release::is_uninstalled(&stored) {
+            EtcdSkip::ReleaseUninstalled.into()
         } else {
-            self.live.read_presence(item.kv.key).await?.is_some_and(|live| live.is_marked)
-        };
-        Ok(if is_marked { Action::Skip(SkipReason::Terminating) } else { Action::Exists })
+            compare::judge_existing(id, [&stored, &live], Some(&self.plan.source))
+        })
     }
 
     /// Reads a key that etcd lacks. The inner error is why it is skipped.
@@ -287,16 +299,18 @@ impl<'v> RawUndelete<'v> {
     async fn find_replaced_volume(
         &self,
         view: &View,
+        items: &[Item<'_>],
         item: &Item<'_>,
     ) -> Result<Option<String>, LiveError> {
         let claim = item.id.as_ref().filter(|id| id.resource == object::CLAIMS);
         let volume = claim.and_then(|id| object::volume_of(id, &read_stored(view, &item.kv)));
         let Some(volume) = volume else { return Ok(None) };
-        let stored = self.catalog.and_then(|catalog| view.keys().get(&key_of(catalog, &volume)?));
+        let key = self.catalog.and_then(|catalog| key_of(catalog, &volume)).unwrap_or_default();
+        let stored = items.binary_search_by_key(&&key[..], |item| item.kv.key).ok();
         let (Some(stored), Some(live)) = (stored, self.read_live(&volume).await?) else {
             return Ok(None);
         };
-        let stored = read_stored(view, &stored);
+        let stored = read_stored(view, &items[stored].kv);
         Ok((stored.is_object() && !object::is_same_volume(&stored, &live)).then_some(volume.name))
     }
 
@@ -432,33 +446,37 @@ fn read_stored(view: &View, kv: &KeyValue<'_>) -> Value {
     view.object(kv).ok().flatten().unwrap_or_default()
 }
 
-/// Counts the keys that etcd has lost since the view, for [`choose_view`](crate::choose_view):
+/// Finds the keys that etcd has lost since the view, for [`choose_view`](crate::choose_view):
 /// they are missing, were created again, or are Terminating.
-pub async fn count_lost_keys(
+pub async fn find_lost_keys(
     etcd: &Connection,
     view: &View,
     keys: &[KeyValue<'_>],
-) -> Result<usize, LiveError> {
-    let stored: BTreeMap<&[u8], &KeyValue<'_>> = keys.iter().map(|kv| (kv.key, kv)).collect();
-    let Some((first, last)) = stored.keys().next().zip(stored.keys().next_back()) else {
-        return Ok(0);
+) -> Result<Vec<Vec<u8>>, LiveError> {
+    let mut lost: BTreeMap<&[u8], &KeyValue<'_>> = keys.iter().map(|kv| (kv.key, kv)).collect();
+    let Some((&first, &last)) = lost.keys().next().zip(lost.keys().next_back()) else {
+        return Ok(Vec::new());
     };
-    let (mut kept, mut modified) = (0, Vec::new());
+    let mut modified = Vec::new();
     live::for_each_key(etcd.read_range(KeyRange::between(first, last)).keys_only(), |live| {
-        let same = stored.get(&live.key[..]);
+        let same = lost.get(&live.key[..]).copied();
         let same = same.filter(|kv| [0, live.create_revision].contains(&kv.create_revision));
         match same {
             Some(kv) if kv.mod_revision != live.mod_revision && view.locate(kv.key).is_some() => {
                 modified.push(kv.key);
             }
-            Some(_) => kept += 1,
+            Some(kv) => {
+                lost.remove(kv.key);
+            }
             None => {}
         }
     })
     .await?;
     let live = LiveObjects { etcd: etcd.clone(), keyring: view.keyring().clone() };
     for key in modified {
-        kept += usize::from(live.read_presence(key).await?.is_some_and(|it| !it.is_marked));
+        if live.read_presence(key).await?.is_some_and(|it| !it.is_marked) {
+            lost.remove(key);
+        }
     }
-    Ok(stored.len() - kept)
+    Ok(lost.into_keys().map(<[u8]>::to_vec).collect())
 }

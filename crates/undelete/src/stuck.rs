@@ -78,7 +78,7 @@ impl StuckUndelete {
         let source =
             SourcePoint { name: "the live cluster".to_owned(), revision, ..SourcePoint::default() };
         let target = Target::Etcd { endpoints: vec![live.etcd.endpoint().to_string()] };
-        let plan = Plan { source, target, entries: Vec::new(), warnings: Vec::new() };
+        let plan = Plan::empty(source, target, Vec::new());
         let mut stuck = Self { plan, cancellations: Vec::new(), live, catalog, filter, sealer };
         (stuck.plan, stuck.cancellations) = stuck.search().await?;
         if stuck.plan.entries.is_empty()

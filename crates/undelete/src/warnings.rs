@@ -8,7 +8,7 @@ use std::{
 use advice::quote;
 use inspect::View;
 use kube_objects::Catalog;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::{
     backup::Object,
@@ -34,7 +34,9 @@ pub(crate) fn of(planner: &Planner<'_>, source: &SourcePoint) -> Vec<Warning> {
                 about_written(planner, it, live.is_none(), &mut warnings);
                 written.push(it);
             }
-            (Action::Exists, Some(live)) => about_existing(planner, it, live, &mut warnings),
+            (Action::Exists | Action::Differs { .. }, Some(live)) => {
+                about_existing(planner, it, live, &mut warnings)
+            }
             _ => {}
         }
     }
@@ -44,6 +46,7 @@ pub(crate) fn of(planner: &Planner<'_>, source: &SourcePoint) -> Vec<Warning> {
     let created: Vec<&Object> = created.copied().collect();
     warnings.extend(about_addresses(planner, &created, is_other_cluster));
     warnings.extend(about_statuses(planner, &created));
+    warnings.extend(about_webhooks(planner, &created));
 
     let count = |is_counted: &dyn Fn(&Object) -> bool| {
         Some(written.iter().filter(|it| is_counted(it)).count()).filter(|&count| count > 0)
@@ -70,7 +73,14 @@ fn about_cluster(planner: &Planner<'_>) -> Option<Warning> {
         (Some(backup_uid), Some(live_uid)) => {
             (backup_uid != live_uid).then_some(Warning::OtherCluster { backup_uid, live_uid })
         }
-        _ => Some(Warning::UnverifiedCluster),
+        _ => {
+            // A user who cannot read kube-system may see another object that has kept its uid.
+            let is_same = |it: &Object| {
+                let live = planner.live.objects.get(&it.id);
+                live.is_some_and(|live| object::uid(live) == object::uid(&it.value))
+            };
+            (!planner.backup.objects().iter().any(is_same)).then_some(Warning::UnverifiedCluster)
+        }
     }
 }
 
@@ -83,9 +93,7 @@ pub(crate) fn about_claim(
     flags: &str,
 ) -> Option<Warning> {
     let (claim, volume) = (object::claim_of(volume)?, text(&volume["metadata"]["name"]));
-    let (name, namespace) = (quote(&claim.name), quote(claim.namespace.as_deref()?));
-    let at = quote(&source.at);
-    let command = format!("lifeboat undelete pvc/{name} -n {namespace} --at {at}{flags}");
+    let command = source.command("pvc", Some(claim.namespace.as_deref()?), &claim.name) + flags;
     (live_claim["spec"]["volumeName"] != volume).then(|| Warning::ClaimUsesOtherVolume {
         claim,
         volume: volume.to_owned(),
@@ -194,19 +202,56 @@ fn about_statuses(planner: &Planner<'_>, created: &[&Object]) -> Option<Warning>
     (count > 0).then_some(Warning::StatusDelayed { count, resources })
 }
 
-fn about_existing(planner: &Planner<'_>, it: &Object, live: &Value, warnings: &mut Vec<Warning>) {
-    let is_deleted = |owner: &Value| {
-        let id = planner.backup.owners.get(text(&owner["uid"]));
-        id.is_some_and(|id| planner.action(id) == Some(&Action::Create))
+/// A webhook's configuration is cluster-scoped, so it outlives the namespace of its server. It may
+/// also admit the workload and reject its Pods, which no response would show.
+fn about_webhooks(planner: &Planner<'_>, created: &[&Object]) -> Vec<Warning> {
+    let mut resources: BTreeSet<_> = created.iter().map(|it| it.id.split_resource()).collect();
+    resources.insert((object::PODS, ""));
+    let applies = |rule: &Value| {
+        let has = |field: &str, name: &str| {
+            list(&rule[field]).iter().any(|it| ["*", "*/*", name].contains(&text(it)))
+        };
+        resources.iter().any(|&(plural, group)| has("resources", plural) && has("apiGroups", group))
     };
-    let owners = object::owners(live);
-    if !owners.is_empty() && owners.iter().all(is_deleted) {
-        warnings.push(Warning::AboutToBeCollected { object: it.id.clone() });
+    let mut warnings = Vec::new();
+    for (configuration, value) in &planner.live.webhook_configurations {
+        for webhook in list(&value["webhooks"]) {
+            if webhook["failurePolicy"] != "Ignore"
+                && list(&webhook["rules"]).iter().any(applies)
+                && is_server_among(planner, &webhook["clientConfig"]["service"], created)
+            {
+                let webhook = text(&webhook["name"]).to_owned();
+                let patch = json!({"webhooks": [{"name": webhook, "failurePolicy": "Ignore"}]});
+                let target = format!("{}/{}", configuration.split_resource().0, configuration.name);
+                let command =
+                    format!("kubectl patch {} -p {}", quote(&target), quote(&patch.to_string()));
+                let configuration = configuration.clone();
+                warnings.push(Warning::WebhookWithoutServer { configuration, webhook, command });
+            }
+        }
     }
+    warnings
+}
+
+/// Whether the Service that a webhook calls is created, or a workload that it selects.
+fn is_server_among(planner: &Planner<'_>, reference: &Value, created: &[&Object]) -> bool {
+    let id = ObjectId::new(SERVICES, Some(text(&reference["namespace"])), text(&reference["name"]));
+    let is_it = |service: &&Value| {
+        ["namespace", "name"].iter().all(|field| service["metadata"][*field] == reference[*field])
+    };
+    let selector = planner.live.services.iter().find(is_it).map(|it| &it["spec"]["selector"]);
+    let selects = |it: &Object| {
+        let labels = &it.value["spec"]["template"]["metadata"]["labels"];
+        selector.is_some_and(|selector| selector.is_object() && object::contains(labels, selector))
+    };
+    created.iter().any(|it| it.id == id || it.id.namespace == id.namespace && selects(it))
+}
+
+fn about_existing(planner: &Planner<'_>, it: &Object, live: &Value, warnings: &mut Vec<Warning>) {
     if planner.replace
         && it.role != Role::Needed
-        && !planner::is_replaceable(it)
-        && !planner::is_rollout_history(it)
+        && !planner::is_replaceable(&it.id, &it.value)
+        && !planner::is_rollout_history(&it.id, &it.value)
         && planner::differs(it, live)
     {
         warnings.push(Warning::NotReplaced { object: it.id.clone() });

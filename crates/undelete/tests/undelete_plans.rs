@@ -4,6 +4,7 @@
 
 use std::{fs, os::unix::fs::PermissionsExt};
 
+use inspect::Selection;
 use kube_objects::Catalog;
 use serde_json::{Value, json};
 use undelete::{
@@ -90,7 +91,7 @@ fn owned_objects_precede_their_owners_but_not_their_namespace() {
         object("secrets", "secret", owned_by("Namespace", "shop")),
         object("namespaces", "shop", owned_by("Widget", "widget")),
     ];
-    let order = ["shop", "secret", "web-1", "web", "widget", "parent", "quota"];
+    let order = ["shop", "secret", "quota", "web-1", "web", "widget", "parent"];
     assert!(backup(&objects).objects().iter().map(|it| &it.id.name).eq(order));
 
     let cycle = [
@@ -309,6 +310,191 @@ fn replace_changes_only_selected_objects_that_differ() {
     assert_eq!(summary(&plan), "shop exists, changed replace, same exists, job exists");
     assert_eq!(plan.warnings, [Warning::NotReplaced { object: id("jobs.batch", "job") }]);
     assert!(!format!("{} {backup:?} {live:?}", json!(plan)).contains("-value"));
+}
+
+fn recreated(mut it: Object) -> Object {
+    it.value["metadata"]["uid"] = "new".into();
+    it
+}
+
+#[test]
+fn a_recreated_object_with_other_content_differs() {
+    let secret = |value: &str| object("secrets", "db", json!({"data": {"password": value}}));
+    let service = |ip: &str| object("services", "web", json!({"spec": {"clusterIP": ip}}));
+    let claim = |name: &str| object(CLAIMS, "data", json!({"spec": {"volumeName": name}}));
+    let differs = |field: &str, command: Option<&str>| Action::Differs {
+        fields: vec![field.into()],
+        command: command.map(str::to_owned),
+    };
+    let command = "lifeboat undelete secrets/db -n shop --at revision:7 --replace";
+    for (stored, existing, expected) in [
+        (secret("a-value"), recreated(secret("b-value")), differs("data.password", Some(command))),
+        (secret("a-value"), recreated(secret("a-value")), Action::Exists),
+        // It was not deleted.
+        (secret("a-value"), secret("b-value"), Action::Exists),
+        (service("10.0.0.1"), recreated(service("10.0.0.2")), Action::Exists),
+        (claim("disk"), recreated(claim("empty")), differs("spec.volumeName", None)),
+    ] {
+        let plan = plan(&backup(&[stored]), &live(&[existing]), false);
+        assert_eq!((&plan.entries[0].action, plan.changes()), (&expected, 0));
+        assert!(!json!(plan).to_string().contains("-value"));
+    }
+}
+
+#[test]
+fn a_dependent_that_has_outlived_its_owner_is_relinked() {
+    let owner = object("configmaps", "owner", json!({}));
+    let owned = |uid: &str| {
+        let mut secret = object("secrets", "owned", owned_by("ConfigMap", "owner"));
+        secret.value["metadata"]["ownerReferences"][0]["uid"] = uid.into();
+        secret
+    };
+    let orphan = object("secrets", "owned", json!({}));
+    let backup = backup(&[owned("owner"), owner.clone()]);
+    for (existing, expected) in [
+        (vec![owned("owner")], "owned relink, owner create"),
+        (vec![orphan.clone()], "owned relink, owner create"),
+        (vec![owned("owner"), recreated(owner.clone())], "owned relink, owner exists"),
+        (vec![owned("new"), recreated(owner.clone())], "owned exists, owner exists"),
+        (vec![owned("owner"), owner.clone()], "owned exists, owner exists"),
+        (vec![orphan, owner], "owned exists, owner exists"),
+    ] {
+        assert_eq!(summary(&plan(&backup, &live(&existing), false)), expected);
+    }
+}
+
+/// A revision of the Helm release `web`.
+fn record(revision: u8, status: &str) -> Object {
+    let labels = json!({"owner": "helm", "name": "web", "status": status});
+    let metadata = json!({"namespace": "shop", "labels": labels});
+    object("secrets", &format!("sh.helm.release.v1.web.v{revision}"), json!({"metadata": metadata}))
+}
+
+#[test]
+fn a_helm_release_ends_up_deployed_or_gets_a_warning() {
+    let annotations =
+        json!({"meta.helm.sh/release-name": "web", "meta.helm.sh/release-namespace": "shop"});
+    let web = object("deployments.apps", "web", json!({"metadata": {"annotations": annotations}}));
+    let first = || record(1, "superseded");
+    for (status, existing, expected, warning) in [
+        ("deployed", vec![], "v1 create, v2 create", None),
+        ("deployed", vec![first(), record(2, "uninstalled")], "v1 exists, v2 reinstate", None),
+        (
+            "deployed",
+            vec![first(), record(2, "uninstalled"), record(3, "deployed")],
+            "v1 exists, v2 exists",
+            Some("release_changed"),
+        ),
+        (
+            "deployed",
+            vec![recreated(record(1, "deployed"))],
+            "v1 differs, v2 release_changed",
+            Some("release_changed"),
+        ),
+        ("uninstalling", vec![], "v1 create, v2 create", Some("release_uninstalling")),
+    ] {
+        let backup = backup(&[first(), record(2, status), web.clone()]);
+        let plan = plan(&backup, &live(&existing), false);
+        let summary = summary(&plan).replace("sh.helm.release.v1.web.", "");
+        assert_eq!(summary, format!("web create, {expected}"));
+        assert_eq!(json!(plan.warnings)[0]["type"].as_str(), warning, "{expected}");
+    }
+}
+
+#[test]
+fn a_webhook_that_may_reject_its_own_server_is_named() {
+    let labels = json!({"app": "engine"});
+    let service = json!({"metadata": {"namespace": "shop"}, "spec": {"selector": labels}});
+    let service = object("services", "engine", service);
+    let template = json!({"spec": {"template": {"metadata": {"labels": labels}}}});
+    let backup = backup(&[service.clone(), object("deployments.apps", "engine", template)]);
+    for (server, group, resource, policy, has_service, is_named) in [
+        ("engine", "", "services", "Fail", false, true),
+        ("engine", "", "pods", "Fail", true, true),
+        ("engine", "*", "*", "Ignore", false, false),
+        ("engine", "cert-manager.io", "*/*", "Fail", false, false),
+        ("other", "*", "*", "Fail", false, false),
+    ] {
+        let webhook = json!({
+            "name": "check.example.com",
+            "failurePolicy": policy,
+            "clientConfig": {"service": {"namespace": "shop", "name": server}},
+            "rules": [{"apiGroups": [group], "resources": [resource]}],
+        });
+        let existing = Vec::from_iter(has_service.then(|| service.clone()));
+        let mut live = live(&existing);
+        live.services.extend(existing.into_iter().map(|it| it.value));
+        let id = ObjectId::new("validatingwebhookconfigurations", None, "gate");
+        live.webhook_configurations.push((id, json!({"webhooks": [webhook]})));
+        let warnings = json!(plan(&backup, &live, false).warnings).to_string();
+        let command = "kubectl patch validatingwebhookconfigurations/gate";
+        assert_eq!(warnings.contains(command), is_named, "{webhook}");
+    }
+}
+
+#[test]
+fn a_user_who_cannot_read_cluster_scoped_objects_is_stopped_only_by_a_missing_claim() {
+    let backup = backup(&[claim(), volume("data", "Retain")]);
+    for (existing, expected, may_be_other) in [
+        (vec![claim()], "disk exists, data exists", false),
+        (vec![recreated(claim())], "disk exists, data exists", true),
+        (vec![], "disk unreadable, data blocked", true),
+    ] {
+        let mut live = Live { cluster_uid: None, ..live(&existing) };
+        live.errors.insert(id(VOLUMES, "disk"), "forbidden".into());
+        let plan = plan(&backup, &live, false);
+        assert_eq!(
+            (summary(&plan).as_str(), plan.may_be_for_other_cluster()),
+            (expected, may_be_other)
+        );
+    }
+}
+
+#[test]
+fn a_copy_takes_no_volume_address_or_host_name() {
+    let pod = |port: Value, volume: Value| {
+        let spec = json!({"containers": [{"ports": [port]}], "volumes": [volume]});
+        json!({"template": {"spec": spec}})
+    };
+    let nfs = pod(json!({"hostPort": 80}), json!({"name": "a", "nfs": {"path": "/"}}));
+    let empty = pod(json!({}), json!({"name": "a", "emptyDir": {}}));
+    let balancer = json!({
+        "type": "LoadBalancer", "clusterIP": "10.0.0.1", "loadBalancerIP": "192.0.2.1",
+        "externalIPs": ["192.0.2.2"], "ports": [{"port": 80, "nodePort": 30080}],
+    });
+    let copied = [
+        (CLAIMS, json!({"volumeName": "disk"}), json!({})),
+        ("services", balancer, json!({"type": "ClusterIP", "ports": [{"port": 80}]})),
+        ("services", json!({"clusterIP": "None"}), json!({"clusterIP": "None"})),
+        ("deployments.apps", nfs.clone(), empty.clone()),
+        (
+            "cronjobs.batch",
+            json!({"jobTemplate": {"spec": nfs}}),
+            json!({"jobTemplate": {"spec": empty}, "suspend": true}),
+        ),
+    ];
+    let namespace = Object { role: Role::Selected, ..object("namespaces", "shop", json!({})) };
+    let copy = |it: Object, name: &str| {
+        let original = backup(&[namespace.clone(), it]);
+        original.into_copy(&Catalog::new(b"/registry"), &Selection::default(), name)
+    };
+    for (resource, spec, expected) in copied {
+        let copy = copy(object(resource, "a", json!({"spec": spec})), "copy").unwrap();
+        let [namespace, it] = copy.objects() else { panic!("{copy:?}") };
+        assert_eq!(namespace.value["metadata"]["name"], "copy");
+        assert_eq!(it.id, ObjectId::new(resource, Some("copy"), "a"));
+        assert_eq!(
+            (&it.value["metadata"]["namespace"], &it.value["spec"]),
+            (&json!("copy"), &expected)
+        );
+    }
+    let omitted = ["ingresses.networking.k8s.io", "widgets.example.com", "jobs.batch", VOLUMES];
+    let omitted = omitted.map(|resource| object(resource, "a", json!({})));
+    for it in omitted.into_iter().chain([record(1, "deployed")]) {
+        let plan = plan(&copy(it, "copy").unwrap(), &live(&[]), false);
+        assert_eq!((plan.entries.len(), plan.changes(), plan.problems().count()), (2, 1, 0));
+    }
+    assert!(matches!(copy(claim(), "shop"), Err(UndeleteError::NotOneNamespace)));
 }
 
 #[test]

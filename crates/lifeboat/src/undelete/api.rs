@@ -11,9 +11,28 @@ use history::RestorePoint;
 use inspect::{Selection, View};
 use tokio::sync::OnceCell;
 use undelete::{
-    Action,
-    api::{Client, count_lost, execute, read_live},
+    Action, Plan, Target,
+    api::{Client, execute, find_lost, read_live},
 };
+
+/// Words in the API server's errors, and the way out where repeating alone would not help.
+const FAILURE_HINTS: [(&str, &str); 3] = [
+    (
+        "failed calling webhook",
+        "if a webhook blocks its own server, set its failurePolicy to Ignore until that server \
+         runs, or bypass it with --raw",
+    ),
+    (
+        "conversion webhook for",
+        "a custom resource in an older version needs its CRD's conversion webhook: wait until that \
+         runs, or restore it first",
+    ),
+    (
+        "violates PodSecurity",
+        "a Pod may be older than its namespace's pod-security.kubernetes.io/enforce label: lower \
+         the label until the Pod is restored",
+    ),
+];
 
 impl UndeleteArgs {
     pub(super) fn write_through_api(
@@ -25,15 +44,15 @@ impl UndeleteArgs {
         let client = OnceCell::new();
         let (file, name) = (self.kubeconfig.as_deref(), self.context.as_deref());
         let connect = || client.get_or_try_init(|| Client::new(file, name));
-        let count = async |view: &View, keys: &[KeyValue<'_>]| -> Result<_, Failure> {
+        let find = async |view: &View, keys: &[KeyValue<'_>]| -> Result<_, Failure> {
             if keys.iter().all(|kv| view.locate(kv.key).is_none()) {
                 return Ok(None);
             }
-            Ok(Some(count_lost(connect().await?, view, keys).await?))
+            Ok(Some(find_lost(connect().await?, view, keys).await?))
         };
         context.block_on(async {
-            let (view, before_deletion) = self.choose_view(selection, count).await?;
-            let (mut backup, source) = self.read_backup(&view, selection)?;
+            let (states, before_deletion) = self.choose_states(selection, find).await?;
+            let (mut backup, source) = self.read_backup(&states, selection)?;
             let client = connect().await?;
             let live = read_live(client, &mut backup).await?;
             let plan = undelete::plan(&backup, &live, self.replace, source, client.target());
@@ -50,13 +69,8 @@ impl UndeleteArgs {
             if !self.approve(context, &plan)? {
                 return Ok(());
             }
-            let replaces = plan.entries.iter().any(|entry| entry.action == Action::Replace);
-            if replaces && plan.is_for_other_cluster() && self.yes && name.is_none() {
-                return Err(Failure::new(
-                    Exit::Refused,
-                    "refusing to overwrite objects in a cluster other than the one that was backed up",
-                    "if this is the right cluster, name it with --context NAME; nothing was changed",
-                ));
+            if self.yes && name.is_none() {
+                check_cluster_is_meant(&plan)?;
             }
             let report = write_until_interrupted(execute(client, &backup, &plan)).await?;
             render::print_warnings(&report.warnings);
@@ -64,19 +78,46 @@ impl UndeleteArgs {
                 let line = format!("{}: {}", failure.object, failure.cause);
                 stderr_line!("failed: {}", escape_to_one_line(&line));
             }
-            let text = render::describe_restored(report.restored, &plan, "objects");
+            let text =
+                render::describe_restored(report.restored, &plan, &report.warnings, "objects");
             render::print_outcome(context, &plan, &report, &text)?;
             if report.failures.is_empty() {
                 return render::check_problems(&plan);
             }
-            Err(Failure::new(
-                Exit::Failed,
-                format!("{} of {} objects failed", report.failures.len(), plan.changes()),
-                "fix the causes and repeat the command, which continues this run; to edit an \
-                 object first, write it to a file with --as-manifests DIR",
-            ))
+            let mut help = "fix the causes and repeat the command, which continues this run; to \
+                edit an object first, write it to a file with --as-manifests DIR"
+                .to_owned();
+            for (words, hint) in FAILURE_HINTS {
+                if report.failures.iter().any(|failure| failure.cause.contains(words)) {
+                    help += &format!("\nhelp: {hint}");
+                }
+            }
+            let message = format!("{} of {} objects failed", report.failures.len(), plan.changes());
+            Err(Failure::new(Exit::Failed, message, help))
         })
     }
+}
+
+/// Without a prompt, nobody reads the plan's warning before the objects are written.
+fn check_cluster_is_meant(plan: &Plan) -> Result<(), Failure> {
+    // A Pod has no current context that could be the wrong one, and no way to name one.
+    let is_in_pod = matches!(plan.target, Target::ApiServer { context: None, .. });
+    let is_doubtful = match is_in_pod {
+        true => {
+            plan.is_for_other_cluster()
+                && plan.entries.iter().any(|it| it.action == Action::Replace)
+        }
+        false => plan.may_be_for_other_cluster() && plan.changes() > 0,
+    };
+    if !is_doubtful {
+        return Ok(());
+    }
+    let verb = if plan.is_for_other_cluster() { "is not" } else { "may not be" };
+    Err(Failure::new(
+        Exit::Refused,
+        format!("refusing to write to a cluster that {verb} the one that was backed up"),
+        "name the intended cluster with --context NAME; nothing was changed",
+    ))
 }
 
 /// Nothing is missing, so the deletion was undone, and the state before it may be of any age.

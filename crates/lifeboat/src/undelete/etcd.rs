@@ -8,7 +8,7 @@ use inspect::{Selection, View};
 use kube_encryption::Keyring;
 use serde_json::json;
 use tokio::sync::OnceCell;
-use undelete::{EtcdSkip, Plan, RawUndelete, StuckUndelete};
+use undelete::{EtcdSkip, Plan, RawUndelete, State, StuckUndelete};
 
 impl UndeleteArgs {
     pub(super) fn write_to_etcd(
@@ -23,14 +23,16 @@ impl UndeleteArgs {
             let connect = async |view: &View| {
                 etcd.get_or_try_init(|| self.connect(context, Some(view))).await.cloned()
             };
-            let count_lost = async |view: &View, keys: &[KeyValue<'_>]| {
-                Ok(Some(undelete::count_lost_keys(&connect(view).await?, view, keys).await?))
+            let find_lost = async |view: &View, keys: &[KeyValue<'_>]| {
+                Ok(Some(undelete::find_lost_keys(&connect(view).await?, view, keys).await?))
             };
-            let (mut view, _) = self.choose_view(selection, count_lost).await?;
+            let (mut states, _) = self.choose_states(selection, find_lost).await?;
             if keyring.is_some() {
-                view = view.with_included_keys(&print_notices()).await?;
+                for state in &mut states {
+                    state.view = state.view.clone().with_included_keys(&print_notices()).await?;
+                }
             }
-            let collected = undelete::collect(&view, selection)?;
+            let (view, collected) = (State::merge_views(&states), undelete::collect(&states)?);
             let (source, etcd) = (self.describe_source(&view), connect(&view).await?);
             let raw =
                 RawUndelete::prepare(&view, source, collected, etcd, keyring.as_ref()).await?;
@@ -39,7 +41,7 @@ impl UndeleteArgs {
             }
             let planned = raw.plan().clone();
             let done = write_until_interrupted(raw.execute()).await?;
-            let text = render::describe_restored(done.changes(), &planned, "keys");
+            let text = render::describe_restored(done.changes(), &planned, &[], "keys");
             report(context, &planned, &done, "restored", &text)
         })
     }
@@ -119,6 +121,7 @@ pub(super) fn hint(reason: &EtcdSkip) -> Option<&'static str> {
         EtcdSkip::AddressTaken { .. } => {
             "free the address, or write the Service to a file with --as-manifests DIR and edit it"
         }
+        EtcdSkip::ReleaseUninstalled => "omit --raw, so that the release is reinstated",
         EtcdSkip::TooLarge => "increase etcd's --max-request-bytes",
         EtcdSkip::ContainerTerminating { .. } => {
             "select the namespace or CRD instead, as in `lifeboat undelete --stuck namespace/NAME`"

@@ -12,7 +12,11 @@ use crate::{
 use base64::{Engine, prelude::BASE64_STANDARD};
 use serde::Serialize;
 use serde_json::json;
-use undelete::{Action, Entry, Plan, SkipReason, Target, Warning};
+use std::collections::{BTreeSet, HashMap};
+use undelete::{Action, Entry, Plan, SkipReason, Target, Warning, list_some};
+
+/// A longer plan is summarised by kind. The JSON plan is always complete.
+const ENTRIES_MAX: usize = 20;
 
 pub(super) fn print_plan(
     context: &CommandContext,
@@ -25,6 +29,12 @@ pub(super) fn print_plan(
         _ => print_result(&render_text(plan))?,
     }
     print_warnings(&plan.warnings);
+    if let count @ 1.. = count_differing(plan) {
+        stderr_line!(
+            "warning: some objects ({count}) exist, but are not the deleted ones and have other \
+             content; see `differs` in the plan"
+        );
+    }
     if dry_run {
         hints(plan).iter().for_each(|hint| stderr_line!("help: {hint}"));
         info_line!("dry run: nothing was changed");
@@ -61,11 +71,42 @@ pub(super) fn print_outcome(
     }
 }
 
-pub(super) fn describe_restored(restored: usize, plan: &Plan, noun: &str) -> String {
-    match plan.changes() {
-        0 => "Nothing to restore.\n".to_owned(),
-        total => format!("Restored {restored} of {total} {noun}.\n"),
+/// The last line. `later` has the warnings of the run itself.
+pub(super) fn describe_restored(
+    restored: usize,
+    plan: &Plan,
+    later: &[Warning],
+    noun: &str,
+) -> String {
+    let done = match plan.changes() {
+        0 => "Nothing to restore".to_owned(),
+        total => format!("Restored {restored} of {total} {noun}"),
+    };
+    let (mut missing, mut reduced, mut rejected) = (0, BTreeSet::new(), 0);
+    for warning in plan.warnings.iter().chain(later) {
+        match warning {
+            Warning::StillMissing { missing: names, .. } => missing += names.len(),
+            Warning::FieldsDropped { objects, .. } => reduced.append(&mut objects.iter().collect()),
+            Warning::PodsRejected { .. } => rejected += 1,
+            _ => {}
+        }
     }
+    let counts = [
+        ("differing from the deleted object", count_differing(plan)),
+        ("still missing", missing + plan.problems().count()),
+        ("with dropped fields", reduced.len()),
+        ("with Pods that may be rejected", rejected),
+    ];
+    let open = counts.into_iter().filter(|(_, count)| *count > 0);
+    let open: Vec<_> = open.map(|(label, count)| format!("{count} {label}")).collect();
+    match open.is_empty() {
+        true => format!("{done}.\n"),
+        false => format!("{done}. Not as before: {}.\n", open.join(", ")),
+    }
+}
+
+fn count_differing(plan: &Plan) -> usize {
+    plan.entries.iter().filter(|entry| matches!(entry.action, Action::Differs { .. })).count()
 }
 
 /// Routine skips are expected next to other objects, but fail a command that selects nothing else.
@@ -107,6 +148,10 @@ fn hints(plan: &Plan) -> Vec<&'static str> {
                 "for encrypted objects, repeat the command with --encryption-config FILE, the API \
                  server's current configuration"
             }
+            SkipReason::Unreadable { cause } if cause.starts_with("cannot check whether") => {
+                "an object must be looked up before it is written: repeat the command as a user \
+                 who may read it, and when any conversion webhook runs"
+            }
             SkipReason::Unreadable { .. } => {
                 "for encrypted objects pass --encryption-config FILE; for damaged ones choose \
                  another point with --at"
@@ -134,6 +179,8 @@ fn hints(plan: &Plan) -> Vec<&'static str> {
                 "an object that requires another is restored once that one exists: restore or create \
                  it, then repeat the command"
             }
+            SkipReason::ReleaseChanged => "to put the old release over the new one, pass --replace",
+            SkipReason::NotCopied => "read it with `lifeboat inspect get`, or omit --to-namespace",
             SkipReason::Managed => "undelete its owner instead, whose controller then recreates it",
             SkipReason::Transient | SkipReason::WouldRunAgain => {
                 "read it with `lifeboat inspect get`; a finished Job can be restored without \
@@ -165,36 +212,26 @@ fn render_json(plan: &Plan, result: Option<&impl Serialize>) -> String {
 fn render_text(plan: &Plan) -> String {
     let source = &plan.source;
     let time = source.time.map(|time| format!(", {time:.0}")).unwrap_or_default();
-    let from = format!("{}, revision {}{time}", source.name, source.revision);
+    let later = if source.is_since { ", or the last state before each later deletion" } else { "" };
+    let from = format!("{}, revision {}{time}{later}", source.name, source.revision);
     let to = match &plan.target {
         Target::ApiServer { server, context: Some(name) } => format!("{server} (context {name})"),
         Target::ApiServer { server, context: None } => server.clone(),
         Target::Manifests { directory } => format!("files in {directory}"),
         Target::Etcd { endpoints } => format!("etcd at {}", endpoints.join(", ")),
     };
-    // Events would bury the rest. The JSON plan lists them.
-    let is_event = |entry: &&Entry| {
-        entry.action == Action::Skip(SkipReason::Transient)
-            && entry.object.as_ref().is_some_and(|id| id.resource == "events")
-    };
-    let listed = plan.entries.iter().filter(|entry| !is_event(entry));
-    let mut rows: Vec<_> = listed.map(|entry| describe(entry).to_vec()).collect();
-    if let events @ 1.. = plan.entries.len() - rows.len() {
-        rows.push(vec![
-            "skip".into(),
-            format!("events ({events})"),
-            SkipReason::Transient.to_string(),
-        ]);
-    }
-    let table = align_columns(&rows);
+    let table = align_columns(&list_rows(&plan.entries));
     let table: String = table.lines().map(|line| format!("  {}\n", line.trim_end())).collect();
 
     let totals = [
         ("create", "to create"),
         ("finish", "to finish"),
         ("rebind", "to rebind"),
+        ("relink", "to relink"),
+        ("reinstate", "to reinstate"),
         ("replace", "to replace"),
         ("cancel", "to cancel"),
+        ("differs", "differing"),
         ("exists", "left alone"),
         ("skip", "skipped"),
     ];
@@ -210,6 +247,61 @@ fn render_text(plan: &Plan) -> String {
     )
 }
 
+/// In a long plan, objects that need no decision share a row.
+fn list_rows(entries: &[Entry]) -> Vec<Vec<String>> {
+    let (mut groups, mut positions) = (Vec::<Vec<&Entry>>::new(), HashMap::new());
+    for entry in entries {
+        let [verb, name, note] = describe(entry);
+        let subject = match &entry.action {
+            _ if entries.len() <= ENTRIES_MAX => name,
+            action if is_routine(action) => String::new(),
+            Action::Create | Action::Finish | Action::Skip(_) => resource_of(entry).to_owned(),
+            _ => name,
+        };
+        let position = *positions.entry([verb, subject, note]).or_insert(groups.len());
+        groups.resize_with(groups.len().max(position + 1), Vec::new);
+        groups[position].push(entry);
+    }
+    groups.sort_by_key(|group| is_routine(&group[0].action));
+    let mut rows = Vec::new();
+    for group in groups {
+        let row = if group.len() == 1 { describe(group[0]) } else { summarise(&group) };
+        rows.push(row.to_vec());
+        if let Action::Differs { command: Some(command), .. } = &group[0].action {
+            let note = format!("to replace it: {}", escape_to_one_line(command));
+            rows.push(vec![String::new(), String::new(), note]);
+        }
+    }
+    rows
+}
+
+fn summarise(group: &[&Entry]) -> [String; 3] {
+    let [verb, _, note] = describe(group[0]);
+    let (name, examples) = if is_routine(&group[0].action) {
+        let kinds: BTreeSet<_> = group.iter().map(|entry| resource_of(entry)).collect();
+        ("others", list_some(&Vec::from_iter(kinds), 6))
+    } else {
+        let name = |entry: &&Entry| match &entry.object {
+            Some(id) => {
+                id.namespace.iter().chain([&id.name]).cloned().collect::<Vec<_>>().join("/")
+            }
+            None => escape_bytes(&entry.key),
+        };
+        (resource_of(group[0]), list_some(&group.iter().map(name).collect::<Vec<_>>(), 3))
+    };
+    let note = if note.is_empty() { examples } else { format!("{note}: {examples}") };
+    let name = format!("{name} ({})", group.len());
+    [verb, escape_to_one_line(&name).into_owned(), escape_to_one_line(&note).into_owned()]
+}
+
+fn is_routine(action: &Action) -> bool {
+    matches!(action, Action::Exists | Action::Skip(_)) && !action.is_problem()
+}
+
+fn resource_of(entry: &Entry) -> &str {
+    entry.object.as_ref().map_or("keys", |id| &id.resource)
+}
+
 fn verb(action: &Action) -> &'static str {
     match action {
         Action::Create => "create",
@@ -217,6 +309,9 @@ fn verb(action: &Action) -> &'static str {
         Action::Rebind => "rebind",
         Action::CancelDeletion => "cancel",
         Action::Replace => "replace",
+        Action::Relink => "relink",
+        Action::Reinstate => "reinstate",
+        Action::Differs { .. } => "differs",
         Action::Exists => "exists",
         Action::Skip(_) => "skip",
     }
@@ -232,6 +327,9 @@ fn describe(entry: &Entry) -> [String; 3] {
         Action::Skip(reason) => escape_to_one_line(&reason.to_string()).into_owned(),
         Action::CancelDeletion => "is Terminating, and will be kept".to_owned(),
         Action::Finish => "left unfinished by an earlier run".to_owned(),
+        Action::Relink => "has outlived its owner, and is linked to the restored one".to_owned(),
+        Action::Reinstate => "marks its Helm release as uninstalled".to_owned(),
+        Action::Differs { fields, .. } => escape_to_one_line(&list_some(fields, 5)).into_owned(),
         _ => String::new(),
     };
     [verb(&entry.action).to_owned(), name, note]

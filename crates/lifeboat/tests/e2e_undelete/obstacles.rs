@@ -134,8 +134,11 @@ fn undelete_from_another_cluster(shop: &Shop) {
         command.args(["--at=latest", "--from"]).arg(fixture("kubernetes/1.20/snapshot.db.zst"));
         Run::of(command.args(arguments).env("KUBECONFIG", shop.plane.kubeconfig()))
     };
-    undelete(&["priorityclass/bidemu"]).ok();
-    undelete(&["namespace/bidemu"]).ok().stderr_has(&["not the cluster that was backed up"]);
+    undelete(&["priorityclass/bidemu", "--context=test"]).ok();
+    undelete(&["namespace/bidemu"]).code_is(5).stderr_has(&["--context"]);
+    assert_eq!(shop.plane.get(&["namespace/bidemu"]), None);
+    let run = undelete(&["namespace/bidemu", "--context=test"]);
+    run.ok().stderr_has(&["not the cluster that was backed up"]);
     shop.plane.kubectl(&["-nbidemu", "label", "svc/web", "changed=yes"]).ok();
     undelete(&["svc/web", "-nbidemu", "--replace"]).code_is(5).stderr_has(&["--context"]);
     undelete(&["svc/web", "-nbidemu", "--replace", "--context=test"]).ok();

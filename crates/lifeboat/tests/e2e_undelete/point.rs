@@ -101,7 +101,7 @@ fn an_earlier_deletion_is_reported_until_the_cluster_has_its_objects_again(plane
     kubectl("delete configmap hook -noffice");
     kubectl("create configmap hook -noffice");
 
-    let warning = "an earlier deletion is not undone (keys: 1";
+    let warning = "still missing (1): configmaps office/settings;";
     lifeboat("undelete -n office --dry-run").stderr_has(&[warning]);
     kubectl("create configmap settings -noffice");
     let stderr = lifeboat("undelete -n office --dry-run").stderr;

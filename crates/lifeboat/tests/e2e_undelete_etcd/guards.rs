@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use snapshot::{DigestRule, Snapshot};
 use source::KeyView;
 use testbed::Cluster;
-use undelete::{Action, Plan, RawUndelete, SourcePoint};
+use undelete::{Action, Plan, RawUndelete, SourcePoint, State};
 
 use crate::{Target, skipped};
 
@@ -291,10 +291,11 @@ fn changes_between_the_plan_and_the_write_are_respected() {
     let keys = KeyView::open(snapshot, DigestRule::Required, &mut |_| {}).unwrap();
     let view = View::new(keys, None, Default::default(), None).unwrap();
     let selection = Selection { target: Some("namespace/shop".into()), ..Selection::default() };
+    let states = [State::new(view.clone(), &selection)];
     let run_despite = |(key, value): (String, Vec<u8>)| -> Plan {
         delete(&cluster, &["p", "configmaps"]);
         target.with_etcd(async |etcd| {
-            let collected = undelete::collect(&view, &selection).unwrap();
+            let collected = undelete::collect(&states).unwrap();
             let raw = RawUndelete::prepare(&view, SourcePoint::default(), collected, etcd, None);
             let raw = raw.await.unwrap();
             assert_eq!(raw.plan().changes(), 3);

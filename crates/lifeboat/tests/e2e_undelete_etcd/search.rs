@@ -42,19 +42,43 @@ fn a_recreated_key_does_not_hide_an_earlier_deletion() {
     cluster.put("/app/state", "new");
 
     let undelete = |flags: &str| target.run(&format!("undelete --raw --yes {REPOSITORY} {flags}"));
-    let warning = "an earlier deletion is not undone (keys: 2";
+    let warning = "still missing (2): /app/data/1, /app/data/2;";
     undelete("--prefix /app/").ok().stderr_has(&[warning]);
     // The same once the recreation is stored.
     target.run(&format!("backup --unencrypted {REPOSITORY}")).ok();
     let stderr = undelete("--prefix /app/").ok().stderr_has(&[warning]).stderr;
-    let at = stderr.split("to undo it, pass ").nth(1).unwrap().lines().next().unwrap();
+    let at = stderr.split("to restore these too, pass ").nth(1).unwrap().lines().next().unwrap();
     assert!(undelete(&format!("--prefix /app/ {at}")).ok().stdout.contains("Restored 2 of 2"));
     let stderr = undelete("--prefix /app/").ok().stderr;
-    assert!(!stderr.contains("an earlier deletion"), "{stderr}");
+    assert!(!stderr.contains("still missing"), "{stderr}");
 
     undelete("/app/data/").code_is(1).stderr_has(&["--prefix"]);
     let run = undelete("--prefix /app/ --identity missing.key").stderr_has(&["missing.key"]);
     assert!(run.code != Some(0) && run.stdout.is_empty(), "{run}");
+}
+
+#[test]
+fn since_takes_each_key_from_before_its_own_first_deletion() {
+    let (cluster, target) = Target::start(&[]);
+    let change = |steps: &str| {
+        steps.split(", ").for_each(|step| drop(cluster.etcdctl(step.split(' '))));
+        cluster.revision()
+    };
+    let since = change("put old 1, put a 1, put b 1, put late 1, del old");
+    let until = change("del a, put b 2, put c 1, del b");
+    change("del c, put a 2, del a");
+    target.save();
+    change("del late");
+
+    let undelete = |flags: &str| {
+        target.raw(&format!("--all-keys --since revision:{since}{flags}")).ok();
+        let values = target.values("").into_iter().flat_map(|(key, value)| [key, value]);
+        String::from_utf8(values.flatten().collect()).unwrap()
+    };
+    assert_eq!(undelete(&format!(" --until revision:{until}")), "a1b2");
+    assert_eq!(undelete(""), "a1b2c1late1");
+    target.raw("none --since 1h").code_is(1).stderr_has(&["no deletion"]);
+    target.raw("a --since yesterdy").code_is(2).stderr_has(&["unknown time format"]);
 }
 
 #[test]

@@ -3,8 +3,14 @@
 use std::{fmt::Write as _, path::Path, time::Duration};
 
 use etcd_schema::go_json;
-use http::{Method, Request, header::CONTENT_TYPE};
-use kube::config::{Config, KubeConfigOptions, Kubeconfig, KubeconfigError};
+use http::{
+    HeaderMap, Method, Request,
+    header::{CONTENT_TYPE, WARNING},
+};
+use kube::{
+    client::Body,
+    config::{Config, KubeConfigOptions, Kubeconfig, KubeconfigError},
+};
 use serde_json::Value;
 
 use crate::{
@@ -35,6 +41,10 @@ pub(super) enum StepError {
 impl StepError {
     pub(super) fn has_code(&self, wanted: u16) -> bool {
         matches!(self, Self::Status { code, .. } if *code == wanted)
+    }
+
+    pub(super) fn mentions(&self, words: &str) -> bool {
+        matches!(self, Self::Status { message, .. } if message.contains(words))
     }
 
     /// The message of a failure that concerns one object, or else the fatal error.
@@ -106,13 +116,20 @@ impl Client {
         }
     }
 
-    /// Sends a POST, a PUT or a JSON merge PATCH, and returns the resulting object.
-    pub(super) async fn write(
-        &self,
-        method: Method,
-        path: &str,
-        body: &Value,
-    ) -> Result<Value, StepError> {
+    /// Creates an object in a collection, and returns the server's warnings.
+    pub(super) async fn create(&self, path: &str, body: &Value) -> Result<Vec<String>, StepError> {
+        let (path, body) = (format!("{path}?fieldManager={MANAGER}"), self.encode(body).await?);
+        let (_, headers) = self.exchange(Method::POST, &path, body).await?;
+        // Each has the form `299 - "TEXT"`.
+        let warnings = headers.get_all(WARNING).iter().filter_map(|header| {
+            let (_, quoted) = header.to_str().ok()?.split_once('"')?;
+            Some(quoted.strip_suffix('"')?.replace("\\\"", "\""))
+        });
+        Ok(warnings.collect())
+    }
+
+    /// Sends a PUT or a JSON merge PATCH, and returns the resulting object.
+    async fn write(&self, method: Method, path: &str, body: &Value) -> Result<Value, StepError> {
         let body = self.encode(body).await?;
         self.send(method, &format!("{path}?fieldManager={MANAGER}"), body).await
     }
@@ -153,6 +170,15 @@ impl Client {
     }
 
     async fn send(&self, method: Method, path: &str, body: String) -> Result<Value, StepError> {
+        Ok(self.exchange(method, path, body).await?.0)
+    }
+
+    async fn exchange(
+        &self,
+        method: Method,
+        path: &str,
+        body: String,
+    ) -> Result<(Value, HeaderMap), StepError> {
         let content_type = match method {
             Method::PATCH => "application/merge-patch+json",
             _ => "application/json",
@@ -160,24 +186,31 @@ impl Client {
         let request =
             Request::builder().method(method).uri(path).header(CONTENT_TYPE, content_type);
         let request = request
-            .body(body.into_bytes())
+            .body(Body::from(body.into_bytes()))
             .map_err(|error| StepError::Refused(error.to_string()))?;
         let server = self.server.clone();
-        let cause =
-            match tokio::time::timeout(REQUEST_TIMEOUT, self.kube.request_text(request)).await {
-                Ok(Ok(text)) => match serde_json::from_str(&text) {
-                    Ok(value @ Value::Object(_)) => return Ok(value),
+        let receive = async {
+            let (head, body) = self.kube.send(request).await?.into_parts();
+            let bytes = body.collect_bytes().await?;
+            Ok::<_, kube::Error>((head, bytes))
+        };
+        let cause = match tokio::time::timeout(REQUEST_TIMEOUT, receive).await {
+            Ok(Ok((head, bytes))) => {
+                let value: Value = serde_json::from_slice(&bytes).unwrap_or_default();
+                match head.status.as_u16() {
+                    401 => return Err(StepError::Fatal(UndeleteError::Unauthorized { server })),
+                    code @ 400.. => {
+                        let raw = String::from_utf8_lossy(&bytes);
+                        let message = value["message"].as_str().unwrap_or(raw.trim()).to_owned();
+                        return Err(StepError::Status { code, message });
+                    }
+                    _ if value.is_object() => return Ok((value, head.headers)),
                     _ => "the response is not a JSON object".to_owned(),
-                },
-                Ok(Err(kube::Error::Api(status))) if status.code == 401 => {
-                    return Err(StepError::Fatal(UndeleteError::Unauthorized { server }));
                 }
-                Ok(Err(kube::Error::Api(status))) => {
-                    return Err(StepError::Status { code: status.code, message: status.message });
-                }
-                Ok(Err(error)) => advice::root_cause(&error).to_string(),
-                Err(_) => format!("no response within {} seconds", REQUEST_TIMEOUT.as_secs()),
-            };
+            }
+            Ok(Err(error)) => advice::root_cause(&error).to_string(),
+            Err(_) => format!("no response within {} seconds", REQUEST_TIMEOUT.as_secs()),
+        };
         Err(StepError::Fatal(UndeleteError::Unreachable { server, cause }))
     }
 }

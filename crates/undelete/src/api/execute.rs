@@ -4,7 +4,7 @@
 //! an interrupted run.
 
 use std::{
-    collections::{HashMap, HashSet},
+    collections::{BTreeMap, HashMap, HashSet},
     time::Duration,
 };
 
@@ -21,16 +21,19 @@ use super::{
 };
 use crate::{
     backup::{Backup, Object},
+    compare,
     error::UndeleteError,
     holds::Holds,
     object::{
-        self, ACCOUNTS, JOBS, NAMESPACES, SECRETS, SERVICES, UNFINISHED_ANNOTATION, VOLUMES, text,
+        self, ACCOUNTS, ADMISSION_GROUP, JOBS, NAMESPACES, SECRETS, SERVICES,
+        UNFINISHED_ANNOTATION, VOLUMES, text,
     },
     plan::{Action, ObjectId, Plan, SkipReason, Warning},
+    planner::is_rollout_history,
     prepare,
 };
 
-/// How long a new CRD may take to be served.
+/// How long a new CRD may take to be served, or to be counted by a new quota.
 const CRD_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How long all volumes together may take to be bound. The controller retries every 15 seconds.
@@ -73,35 +76,26 @@ pub async fn execute(
     let mut run = Run {
         client,
         backup,
+        plan,
         is_other_cluster: plan.is_for_other_cluster(),
         missing: plan.problems().filter_map(|entry| entry.object.clone()).collect(),
         failed: HashSet::new(),
         holds: Holds::default(),
         live: HashMap::new(),
         crd_deadlines: HashMap::new(),
+        dropped: BTreeMap::new(),
         report: Report::default(),
     };
-    let mut written = Vec::new();
-    for (it, entry) in backup.objects().iter().zip(&plan.entries) {
-        if entry.action.writes() {
-            match run.write(it, &entry.action).await {
-                Ok(true) => written.push(it),
-                Ok(false) => {}
-                Err(error) => run.fail(it, error)?,
-            }
-        }
-    }
-    // Volumes may need time. An unfinished namespace shows that its default account is still due.
-    let (volumes, written): (Vec<_>, Vec<_>) =
-        written.into_iter().partition(|it| it.id.resource == VOLUMES);
-    let (namespaces, others): (Vec<_>, Vec<_>) =
-        written.into_iter().partition(|it| it.id.resource == NAMESPACES);
-    for it in others {
-        run.complete(it).await?;
-    }
-    run.complete_volumes(volumes).await?;
-    for it in namespaces {
-        run.complete(it).await?;
+    // Until its server runs, a restored webhook would also reject the second pass.
+    let is_last = |it: &&Object| {
+        it.id.split_resource().1 == ADMISSION_GROUP && object::owners(&it.value).is_empty()
+    };
+    let due = backup.objects().iter().filter(|it| run.action(it).writes());
+    let (last, first): (Vec<&Object>, Vec<&Object>) = due.partition(is_last);
+    run.restore(first).await?;
+    run.restore(last).await?;
+    for (fields, objects) in run.dropped {
+        run.report.warnings.push(Warning::FieldsDropped { fields, objects });
     }
     Ok(run.report)
 }
@@ -109,6 +103,7 @@ pub async fn execute(
 struct Run<'a> {
     client: &'a Client,
     backup: &'a Backup,
+    plan: &'a Plan,
     /// Then volumes stay Retain, because the original cluster may still use the same storage.
     is_other_cluster: bool,
     /// Objects that failed, or that the plan could not restore.
@@ -118,10 +113,47 @@ struct Run<'a> {
     /// The `apiVersion` and uid of owners and accounts, or `None` if they do not exist.
     live: HashMap<ObjectId, Option<(String, String)>>,
     crd_deadlines: HashMap<&'a str, Instant>,
+    /// The objects that the server stored without some fields, by these fields.
+    dropped: BTreeMap<Vec<String>, Vec<ObjectId>>,
     report: Report,
 }
 
 impl<'a> Run<'a> {
+    fn action(&self, it: &Object) -> &'a Action {
+        let position = self.backup.position(&it.id).expect("the object is of this backup");
+        &self.plan.entries[position].action
+    }
+
+    async fn restore(&mut self, objects: Vec<&'a Object>) -> Result<(), UndeleteError> {
+        let mut written = Vec::new();
+        for it in objects {
+            match self.write(it).await {
+                Ok(true) => written.push(it),
+                Ok(false) => {}
+                Err(error) => self.fail(it, error)?,
+            }
+        }
+        // Volumes may need time. An unfinished namespace shows that its default account is due.
+        let (volumes, written): (Vec<_>, Vec<_>) =
+            written.into_iter().partition(|it| it.id.resource == VOLUMES);
+        let (namespaces, others): (Vec<_>, Vec<_>) =
+            written.into_iter().partition(|it| it.id.resource == NAMESPACES);
+        for it in others {
+            self.complete(it).await?;
+        }
+        self.complete_volumes(volumes).await?;
+        for it in namespaces {
+            self.complete(it).await?;
+        }
+        Ok(())
+    }
+
+    fn note_dropped(&mut self, it: &Object, fields: Vec<String>) {
+        if !fields.is_empty() {
+            self.dropped.entry(fields).or_default().push(it.id.clone());
+        }
+    }
+
     fn fail(&mut self, it: &'a Object, error: StepError) -> Result<(), UndeleteError> {
         let cause = hide_secret_values(it, error.into_cause()?);
         self.report.failures.push(ObjectFailure { object: it.id.clone(), cause });
@@ -169,17 +201,26 @@ impl<'a> Run<'a> {
         Ok(())
     }
 
-    /// The first pass. Returns false if the object turns out to be somebody else's.
-    async fn write(&mut self, it: &'a Object, action: &Action) -> Result<bool, StepError> {
-        let path = object_path(it.api_version(), &it.id);
+    /// The first pass. Returns false if the object is left to somebody else.
+    async fn write(&mut self, it: &'a Object) -> Result<bool, StepError> {
+        let (action, path) = (self.action(it), object_path(it.api_version(), &it.id));
         // Stays in the set if a step below fails.
         self.missing.insert(it.id.clone());
+        let former = &self.plan.former_owners;
+        if *action != Action::Create
+            && object::owners(&it.value).iter().any(|owner| former.contains(text(&owner["uid"])))
+        {
+            finish::unlink_former_owners(self.client, &path, former).await?;
+        }
         let is_ours = match action {
             Action::Create => self.create(it, &path).await?,
-            Action::Replace => self.replace(it, &path).await.map(|()| true)?,
+            Action::Replace | Action::Reinstate => self.replace(it, &path).await.map(|()| true)?,
             _ => true,
         };
         self.missing.remove(&it.id);
+        if *action == Action::Relink {
+            return Ok(true);
+        }
         if it.id.resource == VOLUMES && (*action != Action::Create || !is_ours) {
             volume::reserve(self.client, it, self.is_other_cluster).await?;
             return Ok(true);
@@ -190,12 +231,11 @@ impl<'a> Run<'a> {
                 other => other?,
             }
         }
-        if is_ours
-            && it.is_custom
-            && *action != Action::Replace
-            && !status::restore_custom(self.client, it, &path).await?
-        {
-            self.report.warnings.push(Warning::StatusDropped { object: it.id.clone() });
+        if is_ours && it.is_custom && *action != Action::Replace {
+            match status::restore_custom(self.client, it, &path).await? {
+                Some(dropped) => self.note_dropped(it, dropped),
+                None => self.report.warnings.push(Warning::StatusDropped { object: it.id.clone() }),
+            }
         }
         Ok(is_ours)
     }
@@ -225,10 +265,27 @@ impl<'a> Run<'a> {
         let deadline = self.crd_deadlines.entry(&it.id.resource);
         let deadline = *deadline.or_insert_with(|| Instant::now() + CRD_TIMEOUT);
         let conflict = loop {
-            match self.client.write(Method::POST, &collection, &body).await {
-                Ok(_) => return Ok(true),
-                Err(error) if error.has_code(404) && it.is_custom && Instant::now() < deadline => {
+            let is_transient = |error: &StepError| {
+                error.has_code(404) && it.is_custom || error.mentions("status unknown for quota")
+            };
+            match self.client.create(&collection, &body).await {
+                Ok(warnings) => {
+                    // The workload is admitted, but its Pods may not be.
+                    let cause = warnings.into_iter().find(|text| text.contains("PodSecurity"));
+                    if let Some(cause) = cause.filter(|_| starts_pods(it)) {
+                        let object = it.id.clone();
+                        self.report.warnings.push(Warning::PodsRejected { object, cause });
+                    }
+                    return Ok(true);
+                }
+                Err(error) if is_transient(&error) && Instant::now() < deadline => {
                     sleep(POLL_INTERVAL).await;
+                }
+                // The roles `edit` and `admin` cannot create ControllerRevisions.
+                Err(error) if error.has_code(403) && is_rollout_history(&it.id, &it.value) => {
+                    let (object, cause) = (it.id.clone(), error.into_cause().unwrap_or_default());
+                    self.report.warnings.push(Warning::HistoryDropped { object, cause });
+                    return Ok(false);
                 }
                 Err(error) if error.has_code(409) => break error,
                 Err(error) => return Err(error),
@@ -288,12 +345,9 @@ impl<'a> Run<'a> {
         if it.id.resource == VOLUMES {
             volume::prepare(&mut body, it, self.is_other_cluster);
         }
-        if it.id.resource == SERVICES
-            && self.is_other_cluster
-            && body["spec"]["clusterIP"] != "None"
-        {
+        if it.id.resource == SERVICES && self.is_other_cluster {
             // The address means nothing there, and may be outside the Service range.
-            object::remove(&mut body, "/spec", &["clusterIP", "clusterIPs"]);
+            prepare::release_cluster_ip(&mut body);
         }
         if it.id.resource == JOBS {
             status::pause_finished_job(&mut body, it);
@@ -348,8 +402,20 @@ impl<'a> Run<'a> {
         if it.id.resource == NAMESPACES && self.failed.contains(&account) {
             return Ok(false);
         }
-        finish::restore_managed_fields(self.client, it, &path, &owners).await.map(|()| true)
+        let live = finish::restore_managed_fields(self.client, it, &path, &owners).await?;
+        if !matches!(self.action(it), Action::Relink | Action::Rebind) {
+            let [sent, kept] = [&it.value, &live].map(|value| compare::comparable(&it.id, value));
+            self.note_dropped(it, compare::dropped_fields(&sent, &kept));
+        }
+        Ok(true)
     }
+}
+
+/// Whether an object with a Pod template is the one that the user would look at for its Pods.
+fn starts_pods(it: &Object) -> bool {
+    it.id.resource != object::PODS
+        && !is_rollout_history(&it.id, &it.value)
+        && !object::is_finished_job(&it.value)
 }
 
 /// Whether the TTL controller has already removed a finished Job again.

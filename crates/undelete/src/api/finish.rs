@@ -1,5 +1,7 @@
 //! The last writes to an object: its owner references and its `managedFields`.
 
+use std::collections::HashSet;
+
 use http::Method;
 use serde_json::{Value, json};
 
@@ -11,6 +13,25 @@ use crate::{
 
 /// An owner's uid in the backup, and the reference with its live uid.
 pub(super) type Owner<'a> = (&'a str, Value);
+
+/// Removes the references to owners that were deleted, before the garbage collector acts on them.
+/// It reads an object again before it deletes it.
+pub(super) async fn unlink_former_owners(
+    client: &Client,
+    path: &str,
+    former: &HashSet<String>,
+) -> Result<(), StepError> {
+    let change = |live: &Value| {
+        if object::is_terminating(live) {
+            return Err(StepError::Refused("it is Terminating".into()));
+        }
+        let mut references = object::owners(live).to_vec();
+        references.retain(|owner| !former.contains(text(&owner["uid"])));
+        let is_due = references.len() < object::owners(live).len();
+        Ok(is_due.then(|| json!({"metadata": {"ownerReferences": references}})))
+    };
+    client.update(Method::PATCH, path, change).await.map(drop)
+}
 
 /// Adds the references that no controller has added by adoption.
 pub(super) async fn link_owners(
@@ -39,13 +60,14 @@ pub(super) async fn link_owners(
 }
 
 /// Gives the fields back to their original managers, so that the user's next server-side apply has
-/// no conflict. This removes our own manager, which marks the object as finished.
+/// no conflict. This removes our own manager, which marks the object as finished. Returns the
+/// resulting object.
 pub(super) async fn restore_managed_fields(
     client: &Client,
     it: &Object,
     path: &str,
     owners: &[Owner<'_>],
-) -> Result<(), StepError> {
+) -> Result<Value, StepError> {
     // The keys of a field set contain the uids of owners.
     let stored = it.value["metadata"]["managedFields"].to_string();
     let remapped =
@@ -66,7 +88,7 @@ pub(super) async fn restore_managed_fields(
         }
         Ok(Some(patch))
     };
-    client.update(Method::PATCH, path, change).await.map(drop)
+    client.update(Method::PATCH, path, change).await
 }
 
 /// The original entries, plus what other managers have written since the object was created.

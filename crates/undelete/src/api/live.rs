@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use etcd_schema::KeyValue;
-use inspect::View;
+use inspect::{Release, View};
 use serde_json::Value;
 use tokio::task::JoinSet;
 
@@ -12,7 +12,7 @@ use crate::{
     backup::{Backup, Object},
     collect::{Collected, Item, Role},
     error::UndeleteError,
-    object::{self, SERVICES, list, text},
+    object::{self, ADMISSION_GROUP, SERVICES, list, text},
     plan::ObjectId,
     planner::Live,
 };
@@ -25,21 +25,33 @@ pub async fn read_live(client: &Client, backup: &mut Backup) -> Result<Live, Und
     let mut live = read_objects(client, backup).await?;
     let system = optional(client.get("/api/v1/namespaces/kube-system").await)?;
     live.cluster_uid = system.map(|namespace| object::uid(&namespace).to_owned());
-    let is_missing = |id: &ObjectId| id.resource == SERVICES && !live.objects.contains_key(id);
+    let is_missing = |id: &ObjectId| {
+        (id.resource == SERVICES || id.split_resource().1 == "apps")
+            && !live.objects.contains_key(id)
+    };
     if backup.objects().iter().any(|it| is_missing(&it.id)) {
         let services = optional(client.get("/api/v1/services").await)?.unwrap_or_default();
         live.services = list(&services["items"]).to_vec();
+        for plural in ["mutatingwebhookconfigurations", "validatingwebhookconfigurations"] {
+            let path = format!("/apis/{ADMISSION_GROUP}/v1/{plural}");
+            let found = optional(client.get(&path).await)?.unwrap_or_default();
+            let resource = format!("{plural}.{ADMISSION_GROUP}");
+            for it in list(&found["items"]) {
+                let id = ObjectId::new(&resource, None, text(&it["metadata"]["name"]));
+                live.webhook_configurations.push((id, it.clone()));
+            }
+        }
     }
     Ok(live)
 }
 
-/// Counts the objects among the keys that are missing, terminating or recreated in the cluster.
+/// Finds the objects among the keys that are missing, terminating or recreated in the cluster.
 /// Events and controlled Pods are not looked up.
-pub async fn count_lost(
+pub async fn find_lost(
     client: &Client,
     view: &View,
     keys: &[KeyValue<'_>],
-) -> Result<usize, UndeleteError> {
+) -> Result<Vec<Vec<u8>>, UndeleteError> {
     let items = keys.iter().map(|&kv| Item {
         kv,
         id: view.locate(kv.key).map(ObjectId::from),
@@ -51,11 +63,12 @@ pub async fn count_lost(
     let is_lost = |it: &&Object| match live.objects.get(&it.id) {
         Some(found) => {
             object::is_terminating(found)
+                || Release::is_uninstalled(found)
                 || it.unreadable.is_none() && object::uid(found) != object::uid(&it.value)
         }
         None => !live.errors.contains_key(&it.id) && !object::is_disposable(&it.id, &it.value),
     };
-    Ok(backup.objects().iter().filter(is_lost).count())
+    Ok(backup.objects().iter().filter(is_lost).map(|it| it.key.clone()).collect())
 }
 
 /// The discovery documents by `apiVersion`. `None` is one that cannot be read.

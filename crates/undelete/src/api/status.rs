@@ -6,7 +6,9 @@ use serde_json::{Value, json};
 use super::client::{Client, StepError};
 use crate::{
     backup::Object,
+    compare,
     object::{self, MANAGER, list},
+    prepare,
 };
 
 /// Keeps a finished Job from starting a Pod until its status is back. While a Job is suspended, it
@@ -73,14 +75,14 @@ fn job_status(it: &Object, live: &Value, adds_interim: bool) -> Value {
 }
 
 /// Writes a custom resource's status, unless its operator has already written a new one.
-/// Returns false in that case.
+/// Returns `None` in that case, and otherwise the fields that the server dropped.
 pub(super) async fn restore_custom(
     client: &Client,
     it: &Object,
     path: &str,
-) -> Result<bool, StepError> {
+) -> Result<Option<Vec<String>>, StepError> {
     if !it.value["status"].is_object() {
-        return Ok(true);
+        return Ok(Some(Vec::new()));
     }
     let has_writer = |live: &Value, is_ours: bool| {
         list(&live["metadata"]["managedFields"]).iter().any(|entry| {
@@ -88,26 +90,22 @@ pub(super) async fn restore_custom(
         })
     };
     let change = |live: &Value| {
-        let mut status = it.value["status"].clone();
-        // The generation restarts at 1. A larger observed one would hide later changes.
-        let generation = |object: &Value| object["metadata"]["generation"].as_i64();
-        if let Some(observed) = status["observedGeneration"].as_i64()
-            && let (Some(old), Some(new)) = (generation(&it.value), generation(live))
-        {
-            status["observedGeneration"] = (new - i64::from(observed < old)).into();
-        }
+        let generation = live["metadata"]["generation"].as_i64().unwrap_or(1);
+        let status = prepare::status_at_generation(&it.value, generation);
         let is_rewritten = has_writer(live, false);
         Ok((!is_rewritten && live["status"] != status).then(|| with_status(live, status)))
     };
-    match client.update(Method::PUT, &format!("{path}/status"), change).await {
+    let live = match client.update(Method::PUT, &format!("{path}/status"), change).await {
         // The CRD has no status subresource, so the status was created with the object.
-        Err(error) if error.has_code(404) => Ok(true),
-        other => other.map(|live| {
-            !has_writer(&live, false)
-                || has_writer(&live, true)
-                || live["status"] == it.value["status"]
-        }),
+        Err(error) if error.has_code(404) => client.get(path).await?.ok_or(error)?,
+        other => other?,
+    };
+    if has_writer(&live, false) {
+        let is_restored = has_writer(&live, true) || live["status"] == it.value["status"];
+        return Ok(is_restored.then(Vec::new));
     }
+    let [sent, kept] = [&it.value, &live].map(|object| json!({"status": object["status"]}));
+    Ok(Some(compare::dropped_fields(&sent, &kept)))
 }
 
 fn with_status(live: &Value, status: Value) -> Value {

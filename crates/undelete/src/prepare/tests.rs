@@ -13,6 +13,13 @@ fn nothing_that_refers_to_an_old_uid_is_created() {
     let chosen_node = json!([{"fieldsV1": {"f:spec": {"f:nodeName": {}}}}]);
     let token = "kubernetes.io/service-account-token";
     let (name, uid) = ("kubernetes.io/service-account.name", "kubernetes.io/service-account.uid");
+    let observed = |generations: [i64; 4]| {
+        let [mut status, current, stale, foreign] =
+            generations.map(|generation| json!({"observedGeneration": generation}));
+        status["conditions"] = json!([current]);
+        (status["listeners"], status["peer"]) = (json!([{"conditions": [stale]}]), foreign);
+        status
+    };
     for (resource, stored, expected) in [
         (
             SECRETS,
@@ -63,6 +70,11 @@ fn nothing_that_refers_to_an_old_uid_is_created() {
             json!({"metadata": {}, "spec": {"nodeName": "n"}}),
         ),
         ("widgets.example.com", json!({"status": {"id": 17}}), json!({"status": {"id": 17}})),
+        (
+            "gates.example.com",
+            json!({"metadata": {"generation": 3}, "status": observed([3, 3, 2, 9])}),
+            json!({"metadata": {}, "status": observed([1, 1, 0, 9])}),
+        ),
     ] {
         let (id, is_custom) = (ObjectId::new(resource, None, "a"), resource.ends_with(".com"));
         assert_eq!(for_creation(&id, &stored, is_custom), expected, "{resource} {stored}");

@@ -149,6 +149,8 @@ pub enum EtcdSkip {
         "{container} is Terminating too, and would delete it again; cancel that deletion instead"
     )]
     ContainerTerminating { container: ObjectId },
+    #[error("it marks its Helm release as uninstalled, and an existing key is never changed")]
+    ReleaseUninstalled,
     #[error("its node is already stopping its containers")]
     PodStopping,
     #[error("its deletion finished in the meantime")]

@@ -18,13 +18,14 @@ fn choose_with(cluster: &Cluster, target: &str, is_consulted: bool) -> (i64, Str
     } else {
         Selection { target: Some(target.into()), ..Selection::default() }
     };
-    let count_lost = async |_: &View, keys: &[KeyValue<'_>]| {
+    let find_lost = async |_: &View, keys: &[KeyValue<'_>]| {
         let is_lost = |kv: &&KeyValue<'_>| {
             let live = cluster.etcdctl(["get", str::from_utf8(kv.key).unwrap(), "-w", "json"]);
             let created = live.json()["kvs"][0]["create_revision"].as_i64();
             created.is_none_or(|created| ![0, created].contains(&kv.create_revision))
         };
-        Ok::<_, InspectError>(is_consulted.then(|| keys.iter().filter(is_lost).count()))
+        let lost = || keys.iter().filter(is_lost).map(|kv| kv.key.to_vec()).collect::<Vec<_>>();
+        Ok::<_, InspectError>(is_consulted.then(lost))
     };
     let warnings = Arc::new(Mutex::new(String::new()));
     let receiver = Arc::clone(&warnings);
@@ -39,11 +40,16 @@ fn choose_with(cluster: &Cluster, target: &str, is_consulted: bool) -> (i64, Str
             watch: Arc::new(|_| backup::Watcher::none()),
             etcd_prefix: None,
         };
-        let chosen = undelete::choose_view(&inspector, &selection, count_lost).await.unwrap();
-        assert_eq!(inspector.view(&chosen.at).await.unwrap().revision(), chosen.view.revision());
-        chosen
+        let chosen = undelete::choose_view(&inspector, &selection, find_lost).await.unwrap();
+        assert_eq!(
+            inspector.view(&chosen.at).await.unwrap().revision(),
+            chosen.state.view.revision()
+        );
+        chosen.state
     });
-    (chosen.view.revision().0, warnings.lock().unwrap().clone())
+    let mut warnings = warnings.lock().unwrap().clone();
+    warnings.extend(chosen.warnings.iter().map(ToString::to_string));
+    (chosen.view.revision().0, warnings)
 }
 
 fn choose(cluster: &Cluster, target: &str) -> i64 {
@@ -140,7 +146,7 @@ fn an_accident_after_the_latest_backup_does_not_resurrect_earlier_deletions() {
     }
     let (revision, warnings) = choose_with(&cluster, "app/", true);
     assert_eq!(revision, latest);
-    assert!(warnings.contains("an earlier deletion is not undone (keys: 1"), "{warnings}");
+    assert!(warnings.contains("still missing (1): app/old;"), "{warnings}");
     assert_eq!(choose_with(&cluster, "app/", false).0, latest);
     // The first run has finished. Then a backup records the accident and that run.
     for key in keys {

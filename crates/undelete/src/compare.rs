@@ -1,0 +1,67 @@
+//! Compares a stored object with a live one. Only the paths of fields leave this module.
+
+use inspect::{FieldChange, list_field_changes};
+use serde_json::Value;
+
+use crate::{
+    object::{self, SERVICES, VOLUMES},
+    plan::{Action, ObjectId, SourcePoint},
+    planner::{is_replaceable, is_rollout_history},
+    prepare,
+};
+
+/// Decides about an existing object that is not written. One with the stored uid was not deleted,
+/// so its changes are its own. Without a source, there is no command that replaces it.
+pub(crate) fn judge_existing(
+    id: &ObjectId,
+    [stored, live]: [&Value; 2],
+    source: Option<&SourcePoint>,
+) -> Action {
+    // A volume is judged with its claim, and rollout history with its workload.
+    if object::uid(stored) == object::uid(live)
+        || id.resource == VOLUMES
+        || is_rollout_history(id, stored)
+    {
+        return Action::Exists;
+    }
+    let fields = differing_fields(id, stored, live);
+    let command = source.filter(|_| is_replaceable(id, stored)).map(|source| {
+        let command = source.command(&id.resource, id.namespace.as_deref(), &id.name);
+        format!("{command} --replace{}", source.flags)
+    });
+    if fields.is_empty() { Action::Exists } else { Action::Differs { fields, command } }
+}
+
+/// The fields that differ, other than the status and what the server assigns.
+pub(crate) fn differing_fields(id: &ObjectId, stored: &Value, live: &Value) -> Vec<String> {
+    // Inside a list, an empty map has a meaning, such as "all namespaces".
+    let is_real =
+        |it: &FieldChange| it.path.contains('[') || !it.old.iter().chain(&it.new).all(is_blank);
+    let changes = list_field_changes(&comparable(id, stored), &comparable(id, live));
+    changes.into_iter().filter(is_real).map(|change| change.path).collect()
+}
+
+/// The part of an object that can be written back. Controllers maintain the finalizers.
+pub(crate) fn comparable(id: &ObjectId, object: &Value) -> Value {
+    let mut value = prepare::for_creation(id, object, false);
+    object::remove(&mut value, "/metadata", &["finalizers"]);
+    if id.resource == SERVICES {
+        prepare::release_cluster_ip(&mut value);
+    }
+    value
+}
+
+/// The fields that were sent, and that the live object lacks.
+#[cfg(feature = "api")]
+pub(crate) fn dropped_fields(sent: &Value, live: &Value) -> Vec<String> {
+    let is_dropped = |it: &FieldChange| it.new.is_none() && !it.old.iter().all(is_blank);
+    list_field_changes(sent, live).into_iter().filter(is_dropped).map(|it| it.path).collect()
+}
+
+fn is_blank(value: &Value) -> bool {
+    match value {
+        Value::Object(fields) => fields.values().all(is_blank),
+        Value::Array(items) => items.is_empty(),
+        other => other.is_null(),
+    }
+}
