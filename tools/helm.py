@@ -1,7 +1,7 @@
 """Helm's own engine on the chart of the operator, for tests:
 
     PYTHONPATH=$LIFEBOAT_HELM helm.py KUBECONFIG NAMESPACE install|upgrade RELEASE [VALUES-AS-JSON]
-    PYTHONPATH=$LIFEBOAT_HELM helm.py KUBECONFIG NAMESPACE uninstall|list|values RELEASE
+    PYTHONPATH=$LIFEBOAT_HELM helm.py KUBECONFIG NAMESPACE uninstall|uninstall-keep-history|list|values RELEASE
 
 Prints what Helm says of the release. It waits for nothing.
 """
@@ -12,8 +12,9 @@ import sys
 import helm_python as helm
 
 CHART = pathlib.Path(__file__).parent.parent / "charts/lifeboat"
+COMMANDS = ("install", "upgrade", "uninstall", "uninstall-keep-history", "list", "values")
 
-if len(sys.argv) < 5 or sys.argv[3] not in ("install", "upgrade", "uninstall", "list", "values"):
+if len(sys.argv) < 5 or sys.argv[3] not in COMMANDS:
     sys.exit(__doc__)
 kubeconfig, namespace, command, release = sys.argv[1:5]
 values = json.loads(sys.argv[5]) if len(sys.argv) > 5 else {}
@@ -28,7 +29,7 @@ try:
         elif command == "values":
             told = config.get_values(release)
         else:
-            told = config.uninstall(release)
+            told = config.uninstall(release, keep_history=command != "uninstall")
 except helm.HelmError as error:
     sys.exit(f"helm: {error}")
 print(json.dumps(told, indent=1))

@@ -16,10 +16,10 @@ use testbed::{ControlPlane, Fault, FaultProxy, Port, Run, from_environment, unti
 use crate::shop::Shop;
 
 /// A process that is killed with SIGKILL when this value is dropped.
-struct Killed(Child);
+pub(crate) struct Killed(Child);
 
 impl Killed {
-    fn spawn(command: &mut Command) -> Self {
+    pub(crate) fn spawn(command: &mut Command) -> Self {
         Self(command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap())
     }
 }

@@ -3,8 +3,11 @@
 #![cfg(feature = "operator")]
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+mod accidents;
+mod complications;
 mod interrupted;
 mod namespace;
 mod obstacles;
 mod point;
 mod shop;
+mod world;
