@@ -55,7 +55,14 @@ impl FromStr for Moment {
     type Err = InvalidTime;
 
     fn from_str(text: &str) -> Result<Self, InvalidTime> {
-        TimeSpec::parse(text)?.resolve(Timestamp::now(), &TimeZone::system()).map(Self)
+        Self::parse_in(text, &TimeZone::system())
+    }
+}
+
+impl Moment {
+    /// Parses a time, which is in `zone` unless the text has a zone or an offset.
+    pub fn parse_in(text: &str, zone: &TimeZone) -> Result<Self, InvalidTime> {
+        TimeSpec::parse(text)?.resolve(Timestamp::now(), zone).map(Self)
     }
 }
 

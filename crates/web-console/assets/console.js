@@ -47,6 +47,12 @@ document.addEventListener("click", ({ target }) => {
   if (target.closest("[data-copy]")) copyCommand(target.closest("[data-copy]"));
 });
 
+// Choosing a suggested zone applies it. Typed text needs Enter.
+document.addEventListener("input", ({ target, inputType }) => {
+  const isChosen = !inputType || inputType === "insertReplacementText";
+  if (target.matches(".zone input") && isChosen) target.form.requestSubmit();
+});
+
 // Dragging across the charts zooms in, and a click on history opens that moment.
 document.addEventListener("pointerdown", (down) => {
   const plot = down.target.closest(".charts .plot");
@@ -98,11 +104,13 @@ async function completePage() {
   const [main, next] = [document, page].map((each) => each.querySelector("main"));
   if (!next) return location.reload();
   const [shown, progress] = [main, next].map((each) => each.querySelector("#progress"));
-  const isStalled = (content) => content.querySelector("#stalled") !== null;
+  // A new notice or accident is shown at once.
+  const count = (content) => content.querySelectorAll(".notice, .accident").length;
+  const hasNews = count(next) !== count(main);
   const isEdited = (field) => field.value !== (field.defaultValue ?? field.value);
-  if (response.status === 202 && shown && progress && page.title === document.title) {
+  if (response.status === 202 && !hasNews && shown && progress && page.title === document.title) {
     if (!shown.isEqualNode(progress)) shown.replaceChildren(...progress.childNodes);
-  } else if (response.status !== 202 || shown || isStalled(next) !== isStalled(main)) {
+  } else if (response.status !== 202 || shown || hasNews) {
     // Keep what the user has typed or focused.
     const typed = [...main.querySelectorAll("input[name]")].filter(isEdited);
     const focused = main.contains(document.activeElement) ? document.activeElement : null;
@@ -117,6 +125,9 @@ async function completePage() {
 }
 
 document.addEventListener("DOMContentLoaded", () => {
+  const own = Intl.DateTimeFormat().resolvedOptions().timeZone;
+  const zones = new Set(["UTC", own, ...Intl.supportedValuesOf("timeZone")]);
+  document.querySelector("#zones").append(...[...zones].map((zone) => new Option(zone, zone)));
   // If the console has stopped, the reload shows the browser's own explanation.
   if (document.querySelector("main[data-incomplete]")) completePage().catch(() => location.reload());
 });

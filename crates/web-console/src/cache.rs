@@ -1,6 +1,9 @@
 //! Runs slow work in the background, and keeps a bounded number of results.
 
-use crate::problem::{PageError, Problem};
+use crate::{
+    problem::{PageError, Problem},
+    zone,
+};
 use std::{
     sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError, Weak},
     time::{Duration, Instant},
@@ -135,12 +138,16 @@ impl<K: PartialEq + Send + 'static, V: Send + Sync + 'static> Cache<K, V> {
         key: K,
         work: impl FnOnce(Progress) -> F + Send + 'static,
     ) -> Result<Cached<V>, PageError> {
-        let mut job = self.find_or_start(key, true, work)?;
-        let previous = job.previous.take();
-        match (job.wait(if previous.is_some() { SHORT_WAIT } else { WAIT }).await, previous) {
-            (Err(PageError::Loading(it)), Some(value)) => Ok(Cached { value, refresh: Some(it) }),
-            (result, _) => result.map(|value| Cached { value, refresh: None }),
-        }
+        self.find_or_start(key, true, work)?.wait_or_previous(WAIT).await
+    }
+
+    /// The same for an optional part of a page.
+    pub(crate) async fn peek_or_previous<F: Future<Output = Result<V, Problem>>>(
+        &self,
+        key: K,
+        work: impl FnOnce(Progress) -> F + Send + 'static,
+    ) -> Result<Cached<V>, PageError> {
+        self.find_or_start(key, true, work)?.wait_or_previous(SHORT_WAIT).await
     }
 
     fn find_or_start<F: Future<Output = Result<V, Problem>>>(
@@ -210,6 +217,14 @@ impl<K, V> Entry<K, V> {
         self.outcome.borrow().is_some() || self.used.elapsed() > ABANDONED_AFTER
     }
 
+    async fn wait_or_previous(mut self, limit: Duration) -> Result<Cached<V>, PageError> {
+        let previous = self.previous.take();
+        match (self.wait(if previous.is_some() { SHORT_WAIT } else { limit }).await, previous) {
+            (Err(PageError::Loading(it)), Some(value)) => Ok(Cached { value, refresh: Some(it) }),
+            (result, _) => result.map(|value| Cached { value, refresh: None }),
+        }
+    }
+
     async fn wait(mut self, limit: Duration) -> Result<Arc<V>, PageError> {
         let Ok(outcome) = timeout(limit, self.outcome.wait_for(Option::is_some)).await else {
             return Err(PageError::Loading(self.progress));
@@ -236,7 +251,10 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 pub(crate) async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Problem> {
-    tokio::task::spawn_blocking(work).await.map_err(|_| Problem::aborted())
+    let current = zone::current();
+    tokio::task::spawn_blocking(move || zone::enter(current, work))
+        .await
+        .map_err(|_| Problem::aborted())
 }
 
 #[cfg(test)]

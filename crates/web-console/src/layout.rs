@@ -6,6 +6,7 @@ use crate::{
     problem::PageError,
     scope::Scope,
     ui::{self, Tone},
+    zone,
 };
 use axum::{
     http::StatusCode,
@@ -127,6 +128,15 @@ impl<'a> Frame<'a> {
                     (ui::badge(Tone::Warning, "Secrets are shown"))
                 }
                 span.muted.small.wide-only { "Read-only" }
+                form.zone {
+                    input name="zone" list="zones" required placeholder=(zone::name())
+                        aria-label="Time zone" title="Time zone, such as UTC or Europe/Berlin"
+                        autocomplete="off" spellcheck="false";
+                    datalist #zones {}
+                    @if let Some((scope, _)) = self.place {
+                        (scope.url.without("zone").query().render_hidden())
+                    }
+                }
                 button.button.icon type="button" data-theme-toggle title="Switch theme"
                     aria-label="Switch between the light and the dark theme" {
                     svg width="16" height="16" viewBox="0 0 16 16" aria-hidden="true" {
@@ -175,7 +185,7 @@ pub(crate) fn render_progress(stage: &Stage) -> Markup {
 pub(crate) fn render_stalled(refresh: Option<&Progress>) -> Markup {
     html! {
         @if refresh.is_some_and(|progress| progress.get().is_stalled()) {
-            div #stalled { (ui::notice(Tone::Warning, "This page is out of date", STALLED_HELP)) }
+            (ui::notice(Tone::Warning, "This page is out of date", STALLED_HELP))
         }
     }
 }

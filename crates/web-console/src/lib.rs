@@ -17,6 +17,7 @@ mod pages;
 mod problem;
 mod scope;
 mod ui;
+mod zone;
 
 pub use guard::{Guard, generate_token};
 
@@ -74,6 +75,7 @@ pub fn build_router(options: ConsoleOptions, guard: Arc<Guard>) -> Router {
         .route("/assets/console.css", asset("text/css", include_str!("../assets/console.css")))
         .route("/assets/console.js", asset("text/javascript", include_str!("../assets/console.js")))
         .route("/assets/icon.svg", asset("image/svg+xml", include_str!("../assets/icon.svg")))
-        .with_state(console)
+        .with_state(console.clone())
+        .layer(from_fn_with_state(console, zone::select))
         .layer(from_fn_with_state(guard, guard::admit))
 }

@@ -2,7 +2,7 @@
 
 use crate::problem::Problem;
 use axum::http::Uri;
-use maud::Render;
+use maud::{Markup, Render, html};
 use std::{fmt, str::FromStr};
 use url::form_urlencoded;
 
@@ -25,8 +25,23 @@ impl Query {
         &self,
         name: &str,
     ) -> Result<Option<T>, Problem> {
-        let invalid = |error| Problem::bad_request(format!("Invalid value of “{name}”: {error}"));
-        self.get(name).map(|text| text.trim().parse().map_err(invalid)).transpose()
+        self.read_with(name, str::parse::<T>)
+    }
+
+    /// The same with another parser. Those of `zone` are for times and points.
+    pub(crate) fn read_with<T, E: fmt::Display>(
+        &self,
+        name: &str,
+        parse: impl FnOnce(&str) -> Result<T, E>,
+    ) -> Result<Option<T>, Problem> {
+        let invalid =
+            |error: E| Problem::bad_request(format!("Invalid value of “{name}”: {error}"));
+        self.get(name).map(|text| parse(text.trim()).map_err(invalid)).transpose()
+    }
+
+    /// Hidden form fields that keep all parameters.
+    pub(crate) fn render_hidden(&self) -> Markup {
+        html! { @for (name, value) in &self.0 { input type="hidden" name=(name) value=(value); } }
     }
 }
 

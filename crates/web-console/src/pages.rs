@@ -5,6 +5,7 @@ mod cluster;
 mod drills;
 mod inside;
 mod key_counts;
+mod losses;
 pub(crate) mod overview;
 mod timeline;
 mod window;
@@ -26,6 +27,7 @@ const LISTING_AGE_MAX: Duration = Duration::from_secs(3);
 /// What the pages have read.
 pub(crate) struct Caches {
     status: Cache<(), StatusReport>,
+    losses: Cache<(), losses::Losses>,
     clusters: Cache<ScopeKey, cluster::ClusterData>,
     key_counts: Cache<key_counts::CacheKey, key_counts::HistoryCounts>,
     drills: Cache<drills::CacheKey, drills::Selected>,
@@ -36,6 +38,7 @@ impl Default for Caches {
     fn default() -> Self {
         Self {
             status: Cache::new("Reading the repositories", 1, LISTING_AGE_MAX),
+            losses: Cache::new("Searching for mass deletions", 1, Duration::from_secs(15)),
             clusters: Cache::new("Listing backups and history", 8, LISTING_AGE_MAX),
             key_counts: Cache::new("Counting keys in history", 4, Duration::from_secs(10)),
             drills: Cache::new("Reading drill reports", 4, LISTING_AGE_MAX),

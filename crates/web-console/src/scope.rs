@@ -53,6 +53,12 @@ pub(crate) fn link_to(repository: &ConsoleRepository, cluster: &ClusterName, pag
 }
 
 impl Scope {
+    /// A scope for a page that shows several clusters.
+    pub(crate) fn of_cluster(console: &Arc<Console>, index: usize, cluster: ClusterName) -> Self {
+        let url = link_to(&console.options.repositories[index], &cluster, "");
+        Self { console: console.clone(), index, cluster, url }
+    }
+
     pub(crate) fn repository(&self) -> &ConsoleRepository {
         &self.console.options.repositories[self.index]
     }

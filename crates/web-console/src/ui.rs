@@ -1,6 +1,6 @@
 //! The components that pages are built from. `assets/console.css` styles them.
 
-use crate::{Console, link::Link, problem::Problem};
+use crate::{Console, link::Link, problem::Problem, zone::format_time};
 use jiff::Timestamp;
 use maud::{Markup, Render, html};
 
@@ -118,19 +118,14 @@ fn is_invisible(char: char) -> bool {
         || matches!(char, '\u{2060}'..='\u{2069}' | '\u{feff}')
 }
 
-/// `2026-11-22 16:44:24 UTC`.
-pub(crate) fn utc(time: Timestamp) -> String {
-    time.strftime("%Y-%m-%d %H:%M:%S UTC").to_string()
-}
-
 pub(crate) fn time(time: Timestamp) -> Markup {
-    html! { time datetime=(time.to_string()) { (utc(time)) } }
+    html! { time datetime=(time.to_string()) { (format_time(time)) } }
 }
 
 /// `12m ago`, with the time as a tooltip.
 pub(crate) fn ago(time: Timestamp) -> Markup {
     let elapsed = units::ago(time, Timestamp::now());
-    html! { time datetime=(time.to_string()) title=(utc(time)) { (elapsed) } }
+    html! { time datetime=(time.to_string()) title=(format_time(time)) { (elapsed) } }
 }
 
 /// `12,345`.

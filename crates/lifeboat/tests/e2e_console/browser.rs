@@ -169,6 +169,17 @@ fn markup_stays_text_the_controls_work_and_strangers_are_refused() {
     expect(&["<b>first</b>", VALUE]);
     let diff = browser.text("location.search");
 
+    browser.submit("zone", "Asia/Tokyo");
+    expect(&["+09:00", "<b>first</b>", VALUE]);
+    browser.open(&format!("{}{PROD}", console.origin));
+    // The cookie keeps the zone.
+    let now = Timestamp::now() + SignedDuration::from_secs(9 * 3600 + 1);
+    let picked = now.strftime("%Y-%m-%dT%H:%M:%S");
+    browser
+        .evaluate(&format!("document.querySelector('[type=datetime-local]').value = '{picked}'"));
+    browser.navigate(|| browser.click("//button[.='Go to time']"));
+    expect(&["Restore point", "+09:00", "Restore this point"]);
+
     assert_dragging_zooms(&browser, &console);
     let background = || browser.text("getComputedStyle(document.body).backgroundColor");
     let light = background();

@@ -2,9 +2,10 @@
 
 use std::{fs, path::PathBuf};
 
+use serde_json::Value;
 use testbed::Run;
 
-use crate::{PROD, Site, assert_has, list_tree};
+use crate::{Console, PROD, Site, assert_has, list_tree};
 
 const SECRET: (&str, &str) = (
     "/registry/secrets/shop/db",
@@ -27,6 +28,32 @@ fn values_need_an_identity_and_secrets_need_a_flag() {
     let point = locked.page(&format!("{PROD}/point"));
     assert_has(&point, &["Keys", ">1<", "cannot be listed", "--identity", &site.recipient]);
     assert!(!point.contains("shop"), "{point}");
+}
+
+#[test]
+fn a_printed_time_opens_its_point_whatever_the_zone_of_the_host() {
+    let (cluster, site) = Site::start(&[("a", "b")]);
+    cluster.put("c", "d");
+    site.run("backup").ok();
+    let mut command = site.command("console --listen 127.0.0.1:0 --identity key");
+    let console = Console::start(command.env("TZ", "PST8"));
+    let between = |text: &str, start: &str, end: &str| {
+        text.split_once(start).unwrap().1.split_once(end).unwrap().0.to_owned()
+    };
+    for (zone, suffix) in [("", " UTC"), ("Asia/Tokyo", " +09:00")] {
+        let open = |at: &str| {
+            let at = at.replace('+', "%2B").replace(' ', "+");
+            console.page(&format!("{PROD}/point?at={at}&zone={zone}"))
+        };
+        let latest = open("latest");
+        let printed = between(&between(&latest, "<dt>Taken", "/time>"), "\">", "<");
+        let local = printed.strip_suffix(suffix).unwrap();
+        for typed in [printed.as_str(), local, &format!("time:{local}")] {
+            let points = [&open(typed), &latest].map(|page| between(page, "<code>", "<"));
+            assert_eq!(points[0], points[1], "{typed} in {zone:?}");
+        }
+    }
+    assert_eq!(console.get("/?zone=Mars/Olympus", &[]).status, 400);
 }
 
 #[test]
@@ -71,8 +98,23 @@ fn a_mass_deletion_is_reported_and_browsing_leaves_nothing_behind() {
 
     fs::create_dir(site.path("spool")).unwrap();
     let console = site.console("--identity key --spool-dir spool");
-    assert_has(&console.page(PROD), &["fell by 99%", "From 100 to 1 keys"]);
-    assert_has(&console.page(&format!("{PROD}/objects?state=deleted")), &["99 deleted"]);
+    let listed = site.run("inspect deleted --identity key -w json").ok().stdout;
+    let listed: Value = serde_json::from_str(listed.lines().next().unwrap()).unwrap();
+    // The flags of the source follow the point.
+    let words: Vec<_> = listed["undelete"].as_str().unwrap().split(' ').take(6).collect();
+    let command = words.join(" ");
+    assert!(command.starts_with("lifeboat undelete --prefix=/app/ --raw --at "), "{command}");
+    let notice = ["fell by 99%", "From 100 to 1 keys", "etcd keys: 99 deleted", &command];
+    let timeline = console.page(PROD);
+    for page in [&console.page("/"), &timeline] {
+        assert_has(page, &[&notice[..], &["Restorable until"]].concat());
+    }
+    let link = timeline.split_once("\">Open the point before").unwrap().0;
+    let link = link.rsplit_once('"').unwrap().1.replace("&amp;", "&");
+    assert_has(&console.page(&link), &[&command, "lifeboat restore", "lifeboat recover"]);
+    let deleted = console.page(&format!("{PROD}/objects?state=deleted"));
+    assert_has(&deleted, &["99 deleted", "etcd keys: 99 deleted", &command, "key=/app/"]);
+    assert_eq!(deleted.matches("lifeboat undelete").count(), 1, "{deleted}");
     let object = console.page(&format!("{PROD}/object?key=/app/7"));
     assert!(object.contains("lifeboat undelete") && !object.contains("--at revision:"), "{object}");
     let mistyped = || Some(console.get("/clusters/repo/prdo", &[]).status).filter(|it| *it != 202);

@@ -1,7 +1,7 @@
 //! Rows of charts over one time axis, as inline SVG. Their size does not grow with the data.
 
 use super::window::Window;
-use crate::{link::Link, ui};
+use crate::{link::Link, ui, zone::format_time};
 use jiff::Timestamp;
 use maud::{Markup, Render, html};
 
@@ -88,7 +88,7 @@ impl Chart {
             let class = group.iter().find(|event| event.class == "bad").unwrap_or(last).class;
             let closer = Window::around(first.time, last.time);
             let (link, label) = if group.len() == 1 || closer == self.window {
-                (last.link.clone(), format!("{}\n{}", last.label, ui::utc(last.time)))
+                (last.link.clone(), format!("{}\n{}", last.label, format_time(last.time)))
             } else {
                 (closer.link(&self.page), format!("{}: zoom in", ui::plural(group.len(), noun)))
             };

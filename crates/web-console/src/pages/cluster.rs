@@ -1,7 +1,9 @@
 //! The page of a cluster: its status, its timeline, and its backups and marks.
 
 use super::{
-    key_counts::{self, HistoryCounts, Sample},
+    inside::{Undo, render_picker},
+    key_counts::{self, Fall, HistoryCounts},
+    losses::render_fall,
     overview::{describe_verdict, render_finding},
     timeline,
     window::Window,
@@ -19,7 +21,7 @@ use repository::{
     Repository,
     drills::DrillId,
     history::{HistoryCatalog, HistoryStatus},
-    listing::{ListedBackup, Listing, UnfitReason, is_bump},
+    listing::{ListedBackup, Listing, UnfitReason},
 };
 use status::{ClusterStatus, PointSource, format_recovery_time, read_facts};
 use std::{cmp::Reverse, sync::Arc};
@@ -43,60 +45,72 @@ pub(super) struct ClusterData {
 
 pub(super) async fn read_cluster(scope: &Scope) -> Result<Cached<ClusterData>, PageError> {
     let owned = scope.clone();
-    let read = move |_| async move {
-        let (repository, cluster) = (owned.open_repository().await?, &owned.cluster);
-        let facts = read_facts(&repository, cluster).await?;
-        let source = &owned.repository().source;
-        if facts.listing.backups.is_empty()
-            && !source.expects(cluster)
-            && !repository.clusters().await?.contains(cluster)
-        {
-            return Err(Problem::not_found(format!("This repository has no cluster {cluster}")));
-        }
-        let status = source.judge(&facts, None);
-        let (listing, catalog, drills) = (facts.listing, facts.catalog, facts.drills.all);
-        let history = HistoryStatus::new(&catalog, &listing);
-        Ok(ClusterData { repository, listing, catalog, history, drills, status })
-    };
+    let read = move |_| async move { read_data(&owned).await };
     scope.console.caches.clusters.get_or_previous(scope.key(), read).await
+}
+
+pub(super) async fn read_data(scope: &Scope) -> Result<ClusterData, Problem> {
+    let (repository, cluster) = (scope.open_repository().await?, &scope.cluster);
+    let facts = read_facts(&repository, cluster).await?;
+    let source = &scope.repository().source;
+    if facts.listing.backups.is_empty()
+        && !source.expects(cluster)
+        && !repository.clusters().await?.contains(cluster)
+    {
+        return Err(Problem::not_found(format!("This repository has no cluster {cluster}")));
+    }
+    let status = source.judge(&facts, None);
+    let (listing, catalog, drills) = (facts.listing, facts.catalog, facts.drills.all);
+    let history = HistoryStatus::new(&catalog, &listing);
+    Ok(ClusterData { repository, listing, catalog, history, drills, status })
 }
 
 pub(super) async fn show(scope: &Scope) -> Result<Page, PageError> {
     let Cached { value: data, refresh } = read_cluster(scope).await?;
     let is_refreshing = refresh.is_some();
-    let head = html! {
-        (render_heading(scope, &data))
+    let heading = render_heading(scope, &data);
+    let findings = html! {
         (render_stalled(refresh.as_ref()))
         @for finding in &data.status.attention { (render_finding(&scope.console, finding)) }
         @for note in &data.status.notes { p.muted.small { (ui::sentence(note)) } }
     };
     let Some(all) = find_period(&data) else {
-        return Ok(Page { is_incomplete: is_refreshing, ..Page::new("Timeline", head) });
+        let body = html! { (heading) (findings) };
+        return Ok(Page { is_incomplete: is_refreshing, ..Page::new("Timeline", body) });
     };
     let window = Window::from_url(&scope.url, all)?;
     let counts = key_counts::read_history(scope, &data, window).await;
     let keys = key_counts::merge(&data, counts.as_deref().ok());
+    let recent = Fall::find_recent(&keys, Timestamp::now());
+    let undo = match &recent {
+        Some(fall) => Some(Undo::find(scope, fall.period()).await),
+        None => None,
+    };
     let mut falls = key_counts::find_falls(&keys);
     falls.retain(|(before, after)| window.overlaps(before.time, after.time));
+    let mut others: Vec<_> = falls.iter().rev().copied().map(Fall::new).collect();
+    others.retain(|fall| recent.as_ref().is_none_or(|it| it.period() != fall.period()));
     let title = html! {
         "Timeline "
-        span.muted.small.period { (ui::time(window.from)) " to " (ui::time(window.to)) }
+        span.muted.small.period { (window.render()) }
     };
     let charts = html! {
         (timeline::render(scope, &data, window, &keys, &falls))
         @if let Some(note) = describe_counts(scope, &counts) { div.legend { span { (note) } } }
     };
     let body = html! {
-        (head)
+        (heading)
+        @if let Some(fall) = &recent { (render_fall(scope, fall, undo.as_ref())) }
+        (findings)
         (render_figures(&data))
         (ui::card(title, window.render_controls(&scope.link(""), &scope.url), charts))
-        @for (before, after) in falls.iter().rev().take(FALL_NOTICES_MAX) {
-            (render_fall(scope, before, after))
-        }
+        @for fall in others.iter().take(FALL_NOTICES_MAX) { (render_fall(scope, fall, None)) }
         (render_backups(scope, &data, window)?)
         @if !data.history.marks.is_empty() { (render_marks(scope, &data.history)) }
     };
-    let is_incomplete = is_refreshing || matches!(counts, Err(PageError::Loading(_)));
+    let is_incomplete = is_refreshing
+        || matches!(counts, Err(PageError::Loading(_)))
+        || undo.as_ref().is_some_and(Undo::is_incomplete);
     Ok(Page { is_incomplete, ..Page::new("Timeline", body) })
 }
 
@@ -117,6 +131,7 @@ fn render_heading(scope: &Scope, data: &ClusterData) -> Markup {
     };
     let actions = html! {
         @if latest.is_some() {
+            (render_picker(&scope.link("point"), data.status.restorable_until.map(|it| it.time)))
             a.button href=(scope.link("objects")) { "Find an object" }
             a.button.primary href=(scope.link("point")) { "Open the latest point" }
         }
@@ -159,24 +174,6 @@ fn render_figures(data: &ClusterData) -> Markup {
             (ui::stat("Stored", humanize_bytes(stored), contents))
         }
     }
-}
-
-fn render_fall(scope: &Scope, before: &Sample, after: &Sample) -> Markup {
-    let percent = (before.keys - after.keys) * 100 / before.keys;
-    let deleted = scope.link("objects").with("at", after.point()).with("state", "deleted");
-    let earlier = scope.link("point").with("at", before.point());
-    let is_restore = after.revision < before.revision || is_bump(before.revision, after.revision);
-    let body = html! {
-        "From " (ui::count(before.keys)) " to " (ui::count(after.keys)) " keys, between "
-        (ui::time(before.time)) " and " (ui::time(after.time)) "."
-        @if is_restore { " The cluster was restored or reinitialised in that time." }
-        div.actions {
-            @if !is_restore { a.button href=(deleted) { "Show deleted objects" } }
-            a.button href=(earlier) { "Open the point before" }
-            a.button href=(earlier.with("against", after.point())) { "Compare before and after" }
-        }
-    };
-    ui::notice(Tone::Warning, format!("The number of keys fell by {percent}%"), body)
 }
 
 /// Explains why the key count between backups is missing.

@@ -5,6 +5,7 @@ use crate::{
     problem::{PageError, Problem},
     scope::{Scope, ScopeKey},
     ui::{self, Pager, Tone},
+    zone,
 };
 use futures::{StreamExt, stream};
 use jiff::{Timestamp, civil::Date, tz::TimeZone};
@@ -25,17 +26,17 @@ pub(super) struct Selected {
     pager: Pager,
 }
 
-/// The scope and the URL.
+/// The scope, and the URL with the time zone.
 pub(super) type CacheKey = (ScopeKey, String);
 
-async fn select(scope: Scope) -> Result<Selected, Problem> {
+async fn select(scope: Scope, zone: TimeZone) -> Result<Selected, Problem> {
     let (query, pager) = (scope.query(), Pager::new(&scope.url, REPORTS_PER_PAGE)?);
     let days = query.read("from")?.unwrap_or(Date::MIN)..=query.read("to")?.unwrap_or(Date::MAX);
     let only = query.read::<DrillId>("report")?;
     let repository = scope.open_repository().await?;
     let mut ids = repository.list_drills(&scope.cluster).await?;
     ids.reverse();
-    ids.retain(|id| days.contains(&TimeZone::UTC.to_datetime(id.started).date()));
+    ids.retain(|id| days.contains(&zone.to_datetime(id.started).date()));
     ids.retain(|id| only.is_none_or(|only| only == *id));
     let read = async |id: &DrillId| {
         (*id, repository.read_drill(&scope.cluster, *id).await.map_err(Problem::from))
@@ -46,15 +47,16 @@ async fn select(scope: Scope) -> Result<Selected, Problem> {
 }
 
 pub(super) async fn show(scope: &Scope) -> Result<Page, PageError> {
-    let (key, owned) = ((scope.key(), scope.url.to_string()), scope.clone());
-    let selected = scope.console.caches.drills.get(key, |_| select(owned)).await?;
+    let key = (scope.key(), scope.url.with("zone", zone::name()).to_string());
+    let (owned, current) = (scope.clone(), zone::current());
+    let selected = scope.console.caches.drills.get(key, |_| select(owned, current)).await?;
     let Selected { ids, reports, pager } = &*selected;
     let [from, to, only] = ["from", "to", "report"].map(|name| scope.query().get(name));
     let subtitle = html! {
         "Cluster " (scope.cluster.as_str()) " in " (scope.repository().source.name())
         @if let Some(from) = from { ", from " (from) }
         @if let Some(to) = to { ", until " (to) }
-        span.print-only { "Printed " (ui::utc(Timestamp::now())) }
+        span.print-only { "Printed " (zone::format_time(Timestamp::now())) }
     };
     let is_filtered = from.or(to).or(only).is_some();
     let actions = html! {

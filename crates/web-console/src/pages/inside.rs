@@ -1,5 +1,6 @@
 //! The pages that look inside a point. They are thin layers over the `inspect` crate.
 
+mod accidents;
 mod commands;
 mod differences;
 mod names;
@@ -12,8 +13,10 @@ mod point;
 mod search;
 mod value;
 
+pub(super) use accidents::{LossPeriod, Undo};
 pub(super) use object::show_object;
 pub(super) use objects::show_objects;
+pub(super) use pin::render_picker;
 pub(super) use point::show_point;
 
 use crate::{cache::Cache, scope::ScopeKey};
@@ -29,6 +32,9 @@ const FACTS_AGE_MAX: Duration = Duration::from_secs(5);
 /// A search skips backups that the store fails to deliver, so its result is not final.
 const SEARCH_AGE_MAX: Duration = Duration::from_secs(600);
 
+/// An accident may continue, or be undone.
+const ACCIDENTS_AGE_MAX: Duration = Duration::from_secs(60);
+
 /// A pinned point of a cluster.
 type PointKey = (ScopeKey, RestorePoint);
 
@@ -39,6 +45,7 @@ pub(super) struct Caches {
     points: Cache<PointKey, open::OpenPoint>,
     differences: Cache<(PointKey, RestorePoint), differences::Differences>,
     deletions: Cache<(PointKey, past::Depth, inspect::Follow), past::Past<Vec<search::Deleted>>>,
+    accidents: Cache<accidents::CacheKey, accidents::Largest>,
     versions: Cache<(PointKey, past::Depth, Vec<u8>), past::Past<inspect::KeyHistory>>,
 }
 
@@ -50,6 +57,7 @@ impl Default for Caches {
             points: Cache::new("Opening the point", 4, Duration::MAX),
             differences: Cache::new("Comparing the points", 4, Duration::MAX),
             deletions: Cache::new("Searching for deleted objects", 4, SEARCH_AGE_MAX),
+            accidents: Cache::new("Finding what was deleted", 4, ACCIDENTS_AGE_MAX),
             versions: Cache::new("Searching for versions", 4, SEARCH_AGE_MAX),
         }
     }

@@ -3,23 +3,26 @@
 use super::{
     chart::{GRAPH_SLOTS, thin},
     cluster::ClusterData,
+    inside::LossPeriod,
     window::Window,
 };
 use crate::{
     problem::{PageError, Problem},
     scope::{Scope, ScopeKey},
+    zone,
 };
 use history::{HistoryAccess, KeyCount, RestorePoint};
 use jiff::{SignedDuration, Timestamp};
 use repository::{
     BackupId, Manifest,
     history::{RevisionRange, Stretch},
+    listing::is_bump,
 };
 use std::sync::Arc;
 use units::Revision;
 
 /// The most stored history that one chart reads. Before that, it shows the backups.
-const HISTORY_BYTES_MAX: u64 = 64 << 20;
+pub(super) const HISTORY_BYTES_MAX: u64 = 64 << 20;
 
 /// A fall is reported if it removes this share of the keys, and at least [`FALL_KEYS_MIN`].
 const FALL_PERCENT_MIN: u64 = 20;
@@ -30,6 +33,9 @@ const SLIGHT_PERCENT: u64 = 5;
 
 /// A fall has ended after this time without a new low. Pods take a while to terminate.
 const FALL_PAUSE_MAX: SignedDuration = SignedDuration::from_mins(2);
+
+/// For this long, a mass deletion is shown first on a page.
+pub(super) const RECENT: SignedDuration = SignedDuration::from_hours(24);
 
 /// The number of keys at a point.
 #[derive(Clone, Debug)]
@@ -46,6 +52,38 @@ impl Sample {
     }
 }
 
+/// The samples around a sharp fall.
+pub(super) struct Fall {
+    pub(super) before: Sample,
+    pub(super) after: Sample,
+}
+
+impl Fall {
+    pub(super) fn new((before, after): (&Sample, &Sample)) -> Self {
+        Self { before: before.clone(), after: after.clone() }
+    }
+
+    /// Returns the latest recent deletion from which the count has not recovered.
+    pub(super) fn find_recent(samples: &[Sample], now: Timestamp) -> Option<Self> {
+        let keys = samples.last()?.keys;
+        find_falls(samples).into_iter().map(Self::new).rfind(|fall| {
+            now.duration_since(fall.after.time) <= RECENT
+                && !fall.is_restore()
+                && keys * 100 <= fall.before.keys * (100 - SLIGHT_PERCENT)
+        })
+    }
+
+    /// Whether the cluster was restored or reinitialised, so that nothing was deleted.
+    pub(super) fn is_restore(&self) -> bool {
+        let (before, after) = (self.before.revision, self.after.revision);
+        after < before || is_bump(before, after)
+    }
+
+    pub(super) fn period(&self) -> LossPeriod {
+        LossPeriod { before: (self.before.time, self.before.revision), until: self.after.time }
+    }
+}
+
 /// The counts between backups.
 #[derive(Default)]
 pub(super) struct HistoryCounts {
@@ -56,8 +94,9 @@ pub(super) struct HistoryCounts {
     pub(super) is_partial: bool,
 }
 
-/// The scope, and the parameters `from` and `to`. A relative period moves, but its text does not.
-pub(super) type CacheKey = (ScopeKey, [Option<String>; 2]);
+/// The scope, the parameters `from` and `to`, and the time zone. A relative period moves, but its
+/// text does not.
+pub(super) type CacheKey = (ScopeKey, [Option<String>; 2], String);
 
 pub(super) async fn read_history(
     scope: &Scope,
@@ -67,29 +106,34 @@ pub(super) async fn read_history(
     if data.history.timelines.is_empty() {
         return Ok(Arc::default());
     }
+    let ends = ["from", "to"].map(|name| scope.query().get(name).map(str::to_owned));
+    let key = (scope.key(), ends, zone::name());
+    let (owned, data) = (scope.clone(), data.clone());
+    let count =
+        move |_| async move { count_in_window(&owned, &data, window, HISTORY_BYTES_MAX).await };
+    scope.console.caches.key_counts.peek(key, count).await
+}
+
+pub(super) async fn count_in_window(
+    scope: &Scope,
+    data: &ClusterData,
+    window: Window,
+    bytes_max: u64,
+) -> Result<HistoryCounts, Problem> {
     let access = HistoryAccess {
         repository: data.repository.clone(),
         cluster: scope.cluster.clone(),
         identities: scope.repository().identities.clone(),
         spool_dir: scope.console.options.spool_dir.clone(),
     };
-    let key = (scope.key(), ["from", "to"].map(|name| scope.query().get(name).map(str::to_owned)));
-    let data = data.clone();
-    let count = move |_| async move { count_in_window(&access, &data, window).await };
-    scope.console.caches.key_counts.peek(key, count).await
-}
-
-async fn count_in_window(
-    access: &HistoryAccess,
-    data: &ClusterData,
-    window: Window,
-) -> Result<HistoryCounts, Problem> {
     let mut counts = HistoryCounts::default();
     let mut stretches = data.catalog.stretches(&data.listing);
     stretches.retain(|it| window.overlaps(it.bases[0].manifest.started, it.until()));
     stretches.sort_by_key(|stretch| std::cmp::Reverse(stretch.until()));
     for stretch in &stretches {
-        let Some((base, revisions)) = counts.select_range(stretch, window) else { continue };
+        let Some((base, revisions)) = counts.select_range(stretch, window, bytes_max) else {
+            continue;
+        };
         let (id, timeline) = (base.id, stretch.timeline.start.id);
         let add = move |samples: &mut Vec<Sample>, time, count: KeyCount| {
             let measure = |it: &Sample| (window.slot(it.time, GRAPH_SLOTS), it.keys);
@@ -111,11 +155,17 @@ async fn count_in_window(
 }
 
 impl HistoryCounts {
+    /// Whether even the history since the last backup is over the limit.
+    pub(super) fn is_skipped(&self) -> bool {
+        self.is_partial && self.samples.is_empty()
+    }
+
     /// Selects the earliest base for the window from which the rest is within the limit.
     fn select_range<'a>(
         &mut self,
         stretch: &Stretch<'a>,
         window: Window,
+        bytes_max: u64,
     ) -> Option<(&'a Manifest, RevisionRange)> {
         let segments = stretch.timeline.segments_along(stretch.revisions);
         let names = segments.map(|segment| segment.name).filter(|name| name.from <= window.to);
@@ -127,7 +177,7 @@ impl HistoryCounts {
             let segments = stretch.timeline.segments_along(range(base));
             self.bytes + segments.map(|segment| segment.bytes).sum::<u64>()
         };
-        let skipped = bases.partition_point(|base| total(&base.manifest) > HISTORY_BYTES_MAX);
+        let skipped = bases.partition_point(|base| total(&base.manifest) > bytes_max);
         self.is_partial |= skipped > 0;
         let base = &bases.get(skipped).filter(|base| base.manifest.etcd.revision <= last)?.manifest;
         self.bytes = total(base);
@@ -185,13 +235,32 @@ mod tests {
         find_with_interval(10, counts)
     }
 
-    fn find_with_interval(seconds: i64, counts: &[u64]) -> Vec<(u64, u64)> {
+    fn make_samples(seconds: i64, counts: &[u64]) -> Vec<Sample> {
         let sample = |(index, &keys): (i64, _)| {
             let time = Timestamp::from_second(seconds * index).unwrap();
             Sample { time, keys, backup: BackupId::new(0, time), revision: Revision(index) }
         };
-        let samples: Vec<_> = (0..).zip(counts).map(sample).collect();
+        (0..).zip(counts).map(sample).collect()
+    }
+
+    fn find_with_interval(seconds: i64, counts: &[u64]) -> Vec<(u64, u64)> {
+        let samples = make_samples(seconds, counts);
         find_falls(&samples).iter().map(|(before, after)| (before.keys, after.keys)).collect()
+    }
+
+    #[test]
+    fn a_fall_is_shown_first_for_a_day_or_until_the_keys_are_back() {
+        let cases: [(&[u64], i64, Option<u64>); 4] = [
+            (&[100, 59, 60], 23, Some(59)),
+            (&[100, 59, 60], 25, None),
+            (&[100, 59, 98], 1, None),
+            (&[100, 59, 100, 30], 1, Some(30)),
+        ];
+        for (counts, hours, expected) in cases {
+            let now = Timestamp::from_second(hours * 3600).unwrap();
+            let fall = Fall::find_recent(&make_samples(10, counts), now);
+            assert_eq!(fall.map(|fall| fall.after.keys), expected, "{counts:?}, {hours} h");
+        }
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! The overview: one row for each cluster of the status report, with problems first.
 
+use super::losses;
 use crate::{
     Console,
     cache::Cached,
@@ -35,14 +36,18 @@ async fn read_report(console: &Console) -> Result<Cached<StatusReport>, PageErro
 }
 
 pub(super) async fn respond(State(console): State<Arc<Console>>, uri: Uri) -> Response {
-    let page = read_report(&console).await.map(|report| Page {
-        is_incomplete: report.refresh.is_some(),
-        ..Page::new("Clusters", render(&console, &report, &Link::of_request(&uri)))
-    });
+    let page = show(&console, &Link::of_request(&uri)).await;
     Frame::outside_cluster(&console).respond(page)
 }
 
-fn render(console: &Console, cached: &Cached<StatusReport>, url: &Link) -> Markup {
+async fn show(console: &Arc<Console>, url: &Link) -> Result<Page, PageError> {
+    let report = read_report(console).await?;
+    let (losses, is_searching) = losses::render_recent(console, &report.value).await;
+    let page = Page::new("Clusters", render(console, &report, losses, url));
+    Ok(Page { is_incomplete: is_searching || report.refresh.is_some(), ..page })
+}
+
+fn render(console: &Console, cached: &Cached<StatusReport>, losses: Markup, url: &Link) -> Markup {
     let (report, name) = (&cached.value, url.query().get("name").unwrap_or_default());
     let wanted = name.trim().to_lowercase();
     let is_wanted = |it: &&ClusterStatus| describe(it).to_lowercase().contains(&wanted);
@@ -75,6 +80,7 @@ fn render(console: &Console, cached: &Cached<StatusReport>, url: &Link) -> Marku
     };
     html! {
         (ui::heading("Clusters", subtitle, html! {}))
+        (losses)
         (render_stalled(cached.refresh.as_ref()))
         (render_totals(report))
         (ui::card("Status", filter, list))

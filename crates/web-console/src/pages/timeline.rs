@@ -9,6 +9,7 @@ use super::{
 use crate::{
     scope::Scope,
     ui::{self, Tone},
+    zone,
 };
 use maud::{Markup, html};
 use repository::history::TimelineStatus;
@@ -81,7 +82,7 @@ fn render_legend() -> Markup {
             span.key.mark { "Mark" }
             span.key.warning { "Gap, not verified" }
             span.key.bad { "Damaged, failed, keys lost" }
-            span.hint.wide-only { "Drag to zoom. Click to open a point. Times are UTC." }
+            span.hint.wide-only { "Drag to zoom. Click to open a point. Time zone: " (zone::name()) }
         }
     }
 }

@@ -1,9 +1,8 @@
 //! The period that the charts show, and the controls that change it.
 
-use crate::{link::Link, problem::Problem};
-use jiff::{SignedDuration, Timestamp};
+use crate::{link::Link, problem::Problem, ui, zone};
+use jiff::{SignedDuration, Timestamp, Unit, civil::Time, tz::Offset};
 use maud::{Markup, html};
-use units::Moment;
 
 // Durations are in milliseconds.
 const SECOND: i64 = 1000;
@@ -40,7 +39,7 @@ impl Window {
 
     /// Reads the parameters `from` and `to`. Without either, the period is `all`.
     pub(super) fn from_url(url: &Link, all: Self) -> Result<Self, Problem> {
-        let read = |name| Ok::<_, Problem>(url.query().read::<Moment>(name)?.map(|it| it.0));
+        let read = |name| url.query().read_with(name, zone::parse_time);
         let (from, to) = match (read("from")?, read("to")?) {
             (None, None) => return Ok(all),
             (from, to) => (from.unwrap_or(all.from), to.unwrap_or_else(Timestamp::now)),
@@ -83,18 +82,34 @@ impl Window {
         let least = self.span() / TICKS_MAX;
         let mut steps = TICK_STEPS.iter().flat_map(|(unit, all)| all.iter().map(move |n| n * unit));
         let step = steps.find(|step| *step >= least).unwrap_or(least);
-        let first = self.from.as_millisecond().div_euclid(step) + 1;
-        let times = (first..).map_while(|n| Timestamp::from_millisecond(n * step).ok());
+        let zone = zone::current();
+        let offset = i64::from(zone.to_offset(self.from).seconds()) * SECOND;
+        let first = (self.from.as_millisecond() + offset).div_euclid(step) + 1;
+        let times = (first..).map_while(|n| {
+            let time = |ms| Timestamp::from_millisecond(ms).ok();
+            // Longer steps follow the clocks when those change.
+            match step > HOUR {
+                true => zone.to_timestamp(Offset::UTC.to_datetime(time(n * step)?)).ok(),
+                false => time(n * step - offset),
+            }
+        });
         let label = |time: Timestamp| {
+            let local = zone.to_datetime(time);
             let format = match step {
                 ..MINUTE => "%H:%M:%S",
-                _ if step < DAY && time.as_millisecond() % DAY != 0 => "%H:%M",
+                _ if step < DAY && local.time() != Time::midnight() => "%H:%M",
                 _ if step < 30 * DAY => "%b %-d",
                 _ => "%Y-%m-%d",
             };
-            (time, time.strftime(format).to_string())
+            (time, local.strftime(format).to_string())
         };
         times.take_while(|time| *time <= self.to).map(label).collect()
+    }
+
+    /// Its ends, in whole seconds.
+    pub(super) fn render(self) -> Markup {
+        let end = |time: Timestamp| ui::time(time.round(Unit::Second).unwrap_or(time));
+        html! { (end(self.from)) " to " (end(self.to)) }
     }
 
     /// `page` with this period.
@@ -143,5 +158,15 @@ mod tests {
             let ticks = Window::of_millis(1_795_365_864_000, 1_795_365_864_000 + span).ticks();
             assert!((1..=9).contains(&ticks.len()), "{span}: {ticks:?}");
         }
+    }
+
+    #[test]
+    fn labels_are_round_in_the_chosen_zone_when_its_clocks_change() {
+        let time = |text: &str| text.parse::<Timestamp>().unwrap();
+        let window = Window { from: time("2026-10-22T12:00Z"), to: time("2026-10-27T12:00Z") };
+        let berlin = jiff::tz::TimeZone::get("Europe/Berlin").unwrap();
+        let ticks = zone::enter(berlin, || window.ticks());
+        assert_eq!(ticks[0], (time("2026-10-22T22:00Z"), "Oct 23".to_owned()));
+        assert_eq!(ticks[4], (time("2026-10-26T23:00Z"), "Oct 27".to_owned()));
     }
 }

@@ -14,6 +14,15 @@ fn with_keyring<'a>(scope: &'a Scope, words: &[&'a [u8]]) -> Vec<&'a [u8]> {
     words.iter().copied().chain(flag).collect()
 }
 
+/// Completes the arguments of an accident, which are quoted already.
+pub(super) fn undelete_command(scope: &Scope, arguments: &str) -> String {
+    let prefix = scope.console.options.etcd_prefix.iter();
+    let words: Vec<_> =
+        prefix.flat_map(|it| ["--etcd-prefix", it.as_str()]).map(str::as_bytes).collect();
+    let flags = scope.command(with_keyring(scope, &words));
+    flags.replacen("lifeboat", &format!("lifeboat undelete {arguments}"), 1)
+}
+
 pub(super) fn render_restore(scope: &Scope, at: &RestorePoint, point: &RepositoryPoint) -> Markup {
     let at = at.to_string();
     let needs_identity = point.check_decryptable().is_err();
@@ -26,6 +35,12 @@ pub(super) fn render_restore(scope: &Scope, at: &RestorePoint, point: &Repositor
     let recover = scope.command_with("--backup-cluster", with_keyring(scope, &recover)) + identity;
     html! {
         div.pad {
+            p {
+                strong { "Only deleted objects. " }
+                "These need no restore: "
+                a href=(scope.link("objects").with("state", "deleted")) { "undelete them" }
+                ", and keep all other changes."
+            }
             p {
                 strong { "To a directory. " }
                 "Writes new etcd data to " code { "./restored" }

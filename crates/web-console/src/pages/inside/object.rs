@@ -17,6 +17,7 @@ use crate::{
     problem::{PageError, Problem},
     scope::Scope,
     ui::{self, Pager, Tone},
+    zone::format_time,
 };
 use inspect::{
     ChangeKind, KeyChange, KeyHistory, Limit, ObjectError, ObjectName, Shown, Timeline, View,
@@ -85,7 +86,7 @@ fn render(
     let subtitle = render_subtitle(scope, pin, &view, object.as_ref());
     let title = html! { (name) " " @if let Some(state) = state { (render_state(state)) } };
     let head = html! {
-        (ui::heading(title, subtitle, render_chooser(scope, &["key", "back"])))
+        (ui::heading(title, subtitle, render_chooser(scope, &["key", "back"], view.time())))
         (render_warnings(pin.warnings.iter().chain(&point.warnings).chain(&past.warnings)))
     };
     let coverage = past.render_coverage(scope, depth, "Versions", html! {});
@@ -228,13 +229,13 @@ impl Versions<'_> {
                 @for (index, change) in self.changes.iter().enumerate() {
                     @let (tone, label) = style(change);
                     a href=(self.link(index)) tabindex="-1" {
-                        title { (label) " " (change.when.describe_time()) }
+                        title { (label) @if let Some(at) = time(change) { " " (format_time(at)) } }
                         circle.event.(tone.class()) cx=(percent(x(change))) cy="20"
                             r=(if self.is_selected(index) { 8 } else { 6 }) {}
                     }
                 }
-                text y="50" { (ui::utc(from)) }
-                text x="100%" y="50" text-anchor="end" { (ui::utc(to)) }
+                text y="50" { (format_time(from)) }
+                text x="100%" y="50" text-anchor="end" { (format_time(to)) }
             } }
         }
     }

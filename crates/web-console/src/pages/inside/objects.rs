@@ -1,6 +1,7 @@
 //! The page that searches existing and deleted objects.
 
 use super::{
+    accidents::LIMIT,
     names::{headers, link_to_object, render_cells},
     open::{OpenPoint, inspector, open, point_key, render_warnings},
     past::{Depth, Past, render_inferred, render_time},
@@ -15,14 +16,13 @@ use crate::{
     ui::{self, Pager, Tone},
 };
 use history::RestorePoint;
-use inspect::{Filter, Follow, Limit, ObjectName, Selection, SizeGroup, TimelineOptions, View};
+use inspect::{Filter, Follow, ObjectName, Selection, SizeGroup, TimelineOptions, View};
 use maud::{Markup, html};
 use std::{collections::HashSet, sync::Arc};
 use units::humanize_bytes;
 
 const PAGE_SIZE: usize = 50;
 const SUGGESTIONS_MAX: usize = 300;
-const LIMIT: Limit = Limit { changes: 100_000, value_bytes: 0 };
 const STATES: [(&str, &str); 3] = [("", "All"), ("deleted", "Deleted"), ("existing", "Existing")];
 
 /// The parameters of a search, besides the point.
@@ -93,7 +93,21 @@ fn render(
         let link = link_to_object(scope, &pin.at, key).with("back", depth.name);
         render_cells(&link, key, object, has_objects)
     };
-    let rows = html! { @for index in pager.range(total) { tr {
+    let (columns, range) = (headers(has_objects, &["State", "Last change"]), pager.range(total));
+    // The first row of a page repeats the heading of its group.
+    let render_group = |index: usize| {
+        let previous = (index > range.start).then(|| deleted.get(index - 1));
+        let content = match (deleted.get(index), previous) {
+            (Some(row), Some(Some(it))) if Arc::ptr_eq(&row.accident, &it.accident) => None,
+            (Some(row), _) => Some(row.accident.render(scope)),
+            (None, Some(Some(_))) => Some(html! { strong { "Existing" } }),
+            (None, _) => None,
+        };
+        html! { @if let Some(content) = content {
+            tr.group { td.wrap colspan=(columns.len()) { (content) } }
+        } }
+    };
+    let rows = html! { @for index in range.clone() { (render_group(index)) tr {
         @if let Some(row) = deleted.get(index) {
             (cells(&row.key, row.object.as_ref()))
             td { (render_state(row.state)) (render_inferred(&row.when)) }
@@ -113,7 +127,7 @@ fn render(
     let results = html! {
         @if let Some(deletions) = deletions { (render_deletions_status(scope, depth, deletions)) }
         @if total > 0 {
-            div.keys { (ui::table(&headers(has_objects, &["State", "Last change"]), rows)) }
+            div.keys { (ui::table(&columns, rows)) }
             (pager.render(total))
         } @else if !is_loading {
             (render_no_match(scope))
@@ -122,7 +136,7 @@ fn render(
     let older_warnings = past.into_iter().flat_map(|past| &past.warnings);
     let subtitle = html! { "At " (render_point(scope, &pin.at, view)) };
     Ok(html! {
-        (ui::heading("Objects", subtitle, render_chooser(scope, &PARAMETERS)))
+        (ui::heading("Objects", subtitle, render_chooser(scope, &PARAMETERS, view.time())))
         (render_warnings(pin.warnings.iter().chain(&point.warnings).chain(older_warnings)))
         (render_form(scope, point, has_objects))
         (ui::card(ui::plural(total, if has_objects { "result" } else { "key" }), counts, results))

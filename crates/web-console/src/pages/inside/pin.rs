@@ -5,12 +5,14 @@
 
 use super::open::read_options;
 use crate::{
+    link::Link,
     problem::{PageError, Problem},
     scope::Scope,
-    ui,
+    ui, zone,
 };
 use history::RestorePoint;
 use inspect::View;
+use jiff::Timestamp;
 use maud::{Markup, html};
 use repository::BackupId;
 use source::RepositoryPoint;
@@ -29,7 +31,7 @@ pub(super) struct Pin {
 
 /// Returns the pinned point of a parameter, or redirects to it. The default is `latest`.
 pub(super) async fn pin(scope: &Scope, (name, original): Parameter) -> Result<Pin, PageError> {
-    let at = scope.query().read(name)?.unwrap_or(RestorePoint::Latest);
+    let at = scope.query().read_with(name, zone::parse_point)?.unwrap_or(RestorePoint::Latest);
     if !is_pinned(&at) {
         let pin = resolve(scope, name).await?;
         let requested = if pin.warnings.is_empty() { String::new() } else { at.to_string() };
@@ -52,9 +54,10 @@ fn is_pinned(at: &RestorePoint) -> bool {
 }
 
 async fn resolve(scope: &Scope, name: &str) -> Result<Arc<Pin>, PageError> {
-    let at = scope.query().read(name)?.unwrap_or(RestorePoint::Latest);
+    let at = scope.query().read_with(name, zone::parse_point)?.unwrap_or(RestorePoint::Latest);
     // The key is the text, because a relative time is parsed to another point every time.
-    let key = (scope.key(), scope.query().get(name).unwrap_or("latest").to_owned());
+    let text = scope.query().get(name).unwrap_or("latest");
+    let key = (scope.key(), format!("{text} {}", zone::name()));
     let (pins, scope) = (&scope.console.caches.inside.pins, scope.clone());
     pins.get(key, move |_| choose(scope, at)).await
 }
@@ -67,23 +70,39 @@ async fn choose(scope: Scope, at: RestorePoint) -> Result<Pin, Problem> {
     Ok(Pin { at: chosen.to_fixed_point(), warnings: warnings.take() })
 }
 
-/// A form that opens the same page at another point, with the parameters in `kept`.
-pub(super) fn render_chooser(scope: &Scope, kept: &[&str]) -> Markup {
+/// Forms that open the same page at another point, with the parameters in `kept`.
+pub(super) fn render_chooser(scope: &Scope, kept: &[&str], time: Option<Timestamp>) -> Markup {
     let kept: Vec<_> = kept.iter().filter_map(|it| Some((*it, scope.query().get(it)?))).collect();
     let latest =
         kept.iter().fold(scope.url.without_query(), |url, (name, value)| url.with(name, value));
     html! {
+        (render_picker(&latest, time))
         form.actions.chooser {
             label.muted.small.wide-only for="at" { "Go to point" }
             input #at name="at" required aria-label="Go to point" spellcheck="false"
-                autocomplete="off" placeholder="time:90m, mark:NAME, revision:N, backup"
+                autocomplete="off" placeholder="90m ago, mark:NAME, revision:N, backup"
                 title={
-                    "A time (time:90m, time:2026-11-22T16:00:00Z), "
+                    "A time (90m ago, 2026-11-22 16:00 UTC), "
                     "mark:NAME, revision:N or a backup name"
                 };
-            @for (name, value) in &kept { input type="hidden" name=(name) value=(value); }
+            (latest.query().render_hidden())
             button.button { "Open" }
             a.button href=(latest.with("at", "latest")) { "Latest" }
+        }
+    }
+}
+
+/// A form that opens `page` at a date and time. It starts with the time `initial`.
+pub(crate) fn render_picker(page: &Link, initial: Option<Timestamp>) -> Markup {
+    let local = initial.map(|time| zone::current().to_datetime(time));
+    let value = local.map(|local| local.strftime("%Y-%m-%dT%H:%M:%S").to_string());
+    let label = format!("Date and time in {}", zone::name());
+    html! {
+        form.actions action=(page.without_query()) {
+            input type="datetime-local" name="at" step="1" required value=[value]
+                aria-label=(label) title=(label);
+            (page.query().render_hidden())
+            button.button { "Go to time" }
         }
     }
 }

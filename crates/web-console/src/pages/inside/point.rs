@@ -1,6 +1,7 @@
 //! The page of one point: its facts, contents, differences and restore commands.
 
 use super::{
+    accidents::{LossPeriod, Undo},
     commands::render_restore,
     differences,
     open::{OpenPoint, open, point_key, read_options, render_warnings},
@@ -14,9 +15,11 @@ use crate::{
     problem::{PageError, Problem},
     scope::Scope,
     ui::{self, Tone},
+    zone,
 };
 use history::RestorePoint;
 use inspect::SizeGroup;
+use jiff::Timestamp;
 use maud::{Markup, html};
 use repository::{BackupId, retention::Soundness};
 use source::RepositoryPoint;
@@ -51,7 +54,15 @@ pub(crate) async fn show_point(scope: &Scope) -> Result<Page, PageError> {
         }
         _ => None,
     };
+    // A link to the point before a deletion has the time at which that ended.
+    let before = (time_of(&facts.point), facts.point.chosen.revision());
+    let until = scope.query().read_with("undo", zone::parse_time)?;
+    let undo = match until {
+        Some(until) => Some(Undo::find(scope, LossPeriod { before, until }).await),
+        None => None,
+    };
     let is_incomplete = refresh.is_some()
+        || undo.as_ref().is_some_and(Undo::is_incomplete)
         || matches!(opened, Err(PageError::Loading(_)))
         || matches!(compared, Some(Err(PageError::Loading(_))));
 
@@ -59,10 +70,17 @@ pub(crate) async fn show_point(scope: &Scope) -> Result<Page, PageError> {
     let warnings = warnings
         .chain(opened.iter().flat_map(|it| &it.warnings))
         .chain(against.iter().flat_map(|it| &it.warnings));
+    let chooser = render_chooser(scope, &[], Some(before.0));
     let body = html! {
-        (ui::heading("Restore point", html! { code { (pin.at) } }, render_chooser(scope, &[])))
+        (ui::heading("Restore point", html! { code { (pin.at) } }, chooser))
+        @if let Some(undo) = &undo {
+            (ui::card("Undelete what was deleted after this point", html! {}, html! { div.pad {
+                p { "This keeps all other changes. A restore rolls the whole cluster back." }
+                (undo.render(scope))
+            } }))
+        }
         (render_condition(scope, &facts.point))
-        @if let Ok(opened) = &opened { (render_terminating(scope, &opened.terminating)) }
+        @if let Ok(opened) = &opened { (render_terminating(scope, &opened.terminating, before.0)) }
         (render_warnings(warnings))
         (render_stats(&facts.point))
         @match &opened {
@@ -110,6 +128,11 @@ async fn read_facts(scope: Scope, at: RestorePoint) -> Result<Facts, Problem> {
     Ok(Facts { point, previous, warnings })
 }
 
+fn time_of(point: &RepositoryPoint) -> Timestamp {
+    let chosen = &point.chosen;
+    chosen.replay.as_ref().map_or(chosen.backup.manifest.started, |replay| replay.received)
+}
+
 fn render_condition(scope: &Scope, point: &RepositoryPoint) -> Markup {
     html! {
         @if let Some(reason) = point.chosen.backup.unfit_reason() {
@@ -121,7 +144,8 @@ fn render_condition(scope: &Scope, point: &RepositoryPoint) -> Markup {
         @if let Some(loss) = &point.key_loss {
             (ui::notice(Tone::Bad, "Most keys were deleted before this point", html! {
                 "Keys left: " (ui::count(loss.keys)) " of " (ui::count(loss.last_good_keys)) ". "
-                a href=(scope.link("point").with("at", &loss.last_good_point)) {
+                @let earlier = scope.link("point").with("at", &loss.last_good_point);
+                a href=(earlier.with("undo", time_of(point))) {
                     "Open the last point before the loss"
                 }
                 "."
@@ -131,11 +155,12 @@ fn render_condition(scope: &Scope, point: &RepositoryPoint) -> Markup {
 }
 
 /// The key count falls only after a namespace is marked, so the point before a fall can have one.
-fn render_terminating(scope: &Scope, keys: &[String]) -> Markup {
+fn render_terminating(scope: &Scope, keys: &[String], time: Timestamp) -> Markup {
+    let point = scope.link("point").with("undo", time);
     let body = html! {
         "After a restore of this point, Kubernetes continues to delete their contents."
         div.actions { @for key in keys.iter().take(GROUPS_SHOWN) {
-            a.button href=(scope.link("point").with("at", format!("before-delete:{key}"))) {
+            a.button href=(point.with("at", format!("before-delete:{key}"))) {
                 "Open the point before the deletion of "
                 (ui::text(key.rsplit('/').next().unwrap_or_default().as_bytes()))
             }
@@ -147,7 +172,7 @@ fn render_terminating(scope: &Scope, keys: &[String]) -> Markup {
 
 fn render_stats(point: &RepositoryPoint) -> Markup {
     let (chosen, manifest) = (&point.chosen, &point.chosen.backup.manifest);
-    let time = chosen.replay.as_ref().map_or(manifest.started, |replay| replay.received);
+    let time = time_of(point);
     let origin =
         if chosen.replays_changes() { "From a backup and history" } else { "From a backup" };
     let keys = point.keys.unwrap_or(manifest.etcd.live_keys);

@@ -1,9 +1,10 @@
 //! Matches keys by their names alone, so a search decodes no value.
 
+use super::accidents::Summary;
 use crate::link::Query;
-use inspect::{Deletion, ObjectName, Occurrence, Timeline, View};
+use inspect::{Accident, Deletion, ObjectName, Occurrence, Timeline, View, find_accidents};
 use kube_objects::{Catalog, ObjectRef};
-use std::{cmp::Reverse, collections::HashSet};
+use std::{cmp::Reverse, collections::HashMap, sync::Arc};
 
 /// What the user has typed into a field: a substring in any case, or an exact text in quotes.
 enum Pattern {
@@ -119,21 +120,32 @@ pub(super) struct Deleted {
     pub(super) object: Option<ObjectName>,
     pub(super) state: State,
     pub(super) when: Occurrence,
+    pub(super) accident: Arc<Summary>,
 }
 
 impl Deleted {
-    /// Lists the latest first, but keys that exist again last.
+    /// Lists them by accident, the latest first, but keys that exist again last.
     pub(super) fn list(timeline: Timeline) -> Vec<Self> {
-        let (mut seen, deletions) = (HashSet::new(), timeline.deletions());
-        let latest = deletions.into_iter().rev().filter(|it| seen.insert(it.key.clone()));
-        let to_row = |deletion: Deletion| {
-            let (state, Deletion { key, object, start, end, .. }) =
-                (State::of(&deletion), deletion);
-            Self { key, object, state, when: end.unwrap_or(start) }
-        };
-        let mut rows: Vec<_> = latest.map(to_row).collect();
-        // A namespace is removed last, so it comes before its contents.
-        rows.sort_by_key(|row| (row.state == State::Recreated, Reverse(row.when.position())));
+        let deletions = timeline.deletions();
+        let latest: HashMap<_, _> =
+            deletions.iter().map(|it| (&it.key, it.start.position())).collect();
+        let mut accidents = find_accidents(&deletions, "");
+        accidents.sort_by_cached_key(Accident::is_undone);
+        let mut rows = Vec::new();
+        for accident in &accidents {
+            let mut own: Vec<_> =
+                accident.deletions().filter(|it| latest[&it.key] == it.start.position()).collect();
+            // A namespace is removed last, so it comes before its contents.
+            own.sort_by_key(|it| (it.is_recreated, Reverse(it.last_step().position())));
+            let summary = Arc::new(Summary::of(accident));
+            rows.extend(own.into_iter().map(|it| Self {
+                key: it.key.clone(),
+                object: it.object.clone(),
+                state: State::of(it),
+                when: it.last_step().clone(),
+                accident: summary.clone(),
+            }));
+        }
         rows
     }
 }
