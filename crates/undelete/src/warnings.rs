@@ -35,7 +35,7 @@ pub(crate) fn of(planner: &Planner<'_>, source: &SourcePoint) -> Vec<Warning> {
                 written.push(it);
             }
             (Action::Exists | Action::Differs { .. }, Some(live)) => {
-                about_existing(planner, it, live, &mut warnings)
+                about_existing(planner, it, live, &mut warnings);
             }
             _ => {}
         }

@@ -147,7 +147,9 @@ fn choose_arguments(own: &[&Deletion], all: &[Deletion], selection: &str) -> (St
     }
     let place = Some(Place::of(first)).filter(|place| own.iter().all(|it| Place::of(it) == *place));
     let target = match place {
-        Some(Place::Namespace(name)) => format!("{selection} --namespace {}", quote(name)),
+        Some(Place::Namespace(name)) => {
+            format!("{selection} --namespace {}", quote_bytes(name.as_bytes()))
+        }
         Some(Place::Resource(resource)) if selection.is_empty() => quote(resource),
         _ => selection.to_owned(),
     };
@@ -189,8 +191,8 @@ fn name_object(ObjectName { resource, namespace, name }: &ObjectName) -> String 
 }
 
 fn name_target(kind: &str, namespace: Option<&str>, name: &str) -> String {
-    let namespace = namespace.map(|it| format!(" --namespace {}", quote(it)));
-    quote(&format!("{kind}/{name}")) + &namespace.unwrap_or_default()
+    let namespace = namespace.map(|it| format!(" --namespace {}", quote_bytes(it.as_bytes())));
+    quote_bytes(format!("{kind}/{name}").as_bytes()) + &namespace.unwrap_or_default()
 }
 
 impl Accident {

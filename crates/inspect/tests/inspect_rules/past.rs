@@ -208,7 +208,7 @@ async fn accidents(steps: &str, query: &str) -> String {
             ("+", key) if key.starts_with("jobs/") => etcd.object(key, "Any", hook),
             ("+", key) => etcd.object(key, "Any", json!({})),
             ("!", key) => {
-                etcd.object(key, "Any", json!({"metadata": {"deletionTimestamp": "now"}}))
+                etcd.object(key, "Any", json!({"metadata": {"deletionTimestamp": "now"}}));
             }
             _ if step == "uninstall" => etcd.object(RECORD, "Secret", record("uninstalling")),
             _ => (0..200).for_each(|_| etcd.put("/other", "x")),

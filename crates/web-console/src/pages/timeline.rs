@@ -82,7 +82,9 @@ fn render_legend() -> Markup {
             span.key.mark { "Mark" }
             span.key.warning { "Gap, not verified" }
             span.key.bad { "Damaged, failed, keys lost" }
-            span.hint.wide-only { "Drag to zoom. Click to open a point. Time zone: " (zone::name()) }
+            span.hint.wide-only {
+                "Drag to zoom. Click to open a point. Time zone: " (zone::name())
+            }
         }
     }
 }

@@ -166,7 +166,8 @@ impl Undo {
                 }
                 Err(PageError::Failed(problem)) => {
                     p {
-                        "The deleted objects cannot be listed. " (ui::sentence(&problem.message)) ". "
+                        "The deleted objects cannot be listed. "
+                        (ui::sentence(&problem.message)) ". "
                         (ui::sentence(&(scope.console.options.word_advice)(&problem.help)))
                     }
                 }

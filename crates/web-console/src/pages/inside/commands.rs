@@ -92,7 +92,8 @@ impl Undelete<'_> {
         }
         let command = |flags: &[&str]| ui::command(&self.command(scope, &[&words, flags].concat()));
         html! {
-            @if self.state == Some(State::Terminating) {
+            // The record of an uninstalled Helm release has no deletion to cancel.
+            @if self.state == Some(State::Terminating) && object.release().is_none() {
                 p {
                     "If the object is still terminating, first cancel its deletion. "
                     "This writes directly to etcd, so add your connection flags."
