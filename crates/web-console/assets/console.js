@@ -106,7 +106,7 @@ async function completePage() {
   const [shown, progress] = [main, next].map((each) => each.querySelector("#progress"));
   // A new notice or accident is shown at once.
   const count = (content) => content.querySelectorAll(".notice, .accident").length;
-  const hasNews = count(next) !== count(main);
+  const hasNews = count(next) > count(main);
   const isEdited = (field) => field.value !== (field.defaultValue ?? field.value);
   if (response.status === 202 && !hasNews && shown && progress && page.title === document.title) {
     if (!shown.isEqualNode(progress)) shown.replaceChildren(...progress.childNodes);
