@@ -119,7 +119,7 @@ fn render_figures(Selected { ids, reports, .. }: &Selected) -> Markup {
     html! {
         dl.stats {
             (ui::stat("Passed", share, html! { span.bad.toned[failed > 0] { (failed) " failed" } }))
-            (ui::stat("Last passed", age, last.map(ui::utc).unwrap_or_default()))
+            (ui::stat("Last passed", age, last.map(zone::format_time).unwrap_or_default()))
             (ui::stat("Median recovery time", seconds(times.get(times.len() / 2)), &basis))
             (ui::stat("Longest recovery time", seconds(times.last()), &basis))
         }
