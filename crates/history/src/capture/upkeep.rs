@@ -287,6 +287,12 @@ impl<'c> Recording<'c> {
                 survey.status = HistoryStatus::new(&survey.catalog, survey.listing);
             }
         }
+        // A directory that is unmounted during the survey is listed as empty. That must not end the
+        // recording, which can go on in the spool, while a new one needs the repository.
+        let current = survey.catalog.timeline_of_cluster(&self.cluster_id.to_string());
+        if current.is_none_or(|timeline| timeline.start.id != self.timeline) {
+            capture.open_history().await?;
+        }
         (capture.tell)(CaptureEvent::Surveyed(Box::new(survey.status.clone())));
         Ok((access, survey))
     }
