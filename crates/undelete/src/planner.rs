@@ -190,6 +190,9 @@ impl Planner<'_> {
             "endpointslices.discovery.k8s.io" => {
                 label("endpointslice.kubernetes.io/managed-by").ends_with("-controller.k8s.io")
             }
+            "apiservices.apiregistration.k8s.io" => {
+                !label("kube-aggregator.kubernetes.io/automanaged").is_empty()
+            }
             "configmaps" => id.name == "kube-root-ca.crt",
             "ipaddresses.networking.k8s.io" | "volumeattachments.storage.k8s.io" => true,
             _ => false,

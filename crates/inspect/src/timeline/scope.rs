@@ -264,6 +264,8 @@ fn is_routine(object: ObjectRef<'_>, metadata: &Value) -> bool {
         || controller.is_some_and(|owner| !has_data || owner["kind"] == "Pod")
         || is("serviceaccounts") && object.name == "default"
         || is("configmaps") && object.name == "kube-root-ca.crt"
+        // The API server registers one for each group and version of CRDs.
+        || is("apiservices") && labels["kube-aggregator.kubernetes.io/automanaged"].is_string()
         || labels["owner"] == "helm" && labels["status"] == "superseded"
         || hook.is_some_and(|events| events.contains("-delete") || is("jobs") || is("pods"))
 }
