@@ -21,6 +21,7 @@ mod log;
 mod member;
 mod outline;
 mod point;
+mod raft_members;
 pub mod repair;
 mod report;
 mod revisions;
@@ -39,6 +40,7 @@ pub use key_search::{DeletionMark, KeySearch};
 pub use member::{BackupSupply, StoppedMember, UseLog};
 pub use outline::{Outline, StoreOutline, V2Outline, WalOutline, outline};
 pub use point::{HistoryPoint, NotAPoint, PointError};
+pub use raft_members::list_raft_members;
 pub use report::{
     BaseOrigin, DatabaseCheck, Disagreement, LogLoss, ReachedPoint, Replayed, StateReport, TornTail,
 };

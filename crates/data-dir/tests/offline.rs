@@ -304,3 +304,14 @@ fn no_salvaged_key_is_sure_where_the_log_has_lost_its_end() {
         !keys.is_empty() && keys.iter().all(|(_, verdict)| *verdict != data_dir::KeyVerdict::Sure)
     );
 }
+
+#[test]
+fn raft_files_list_the_members_without_the_database() {
+    for version in ["3.4.23", "3.5.16", "3.7.4"] {
+        let dir = unpacked(version);
+        fs::write(dir.path().join("member/snap/db"), [1; 8192]).unwrap();
+        let members = data_dir::list_raft_members(&StoppedMember::new(dir.path(), None));
+        let listed: Vec<_> = members.iter().map(|it| (&*it.name, it.client_urls.len())).collect();
+        assert_eq!(listed, [("n1", 1)], "{version}");
+    }
+}
