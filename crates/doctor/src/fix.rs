@@ -9,7 +9,7 @@ use crate::{
 use advice::{Advice, Explain, FailureKind, advise};
 use etcd_live::Connector;
 use etcd_schema::ClusterId;
-use maintenance::{MaintenanceError, Task};
+use maintenance::{MaintenanceError, Operation, Reply, Task};
 
 /// What `--fix` would do.
 #[derive(Debug, Default)]
@@ -108,7 +108,24 @@ impl Examination {
         plan
     }
 
-    /// Applies the plan. Running it again after an interruption is safe.
+    /// Checks the preconditions of the plan. Changes nothing.
+    pub async fn check(&self, plan: &FixPlan) -> Result<(), FixError> {
+        let Some((indexes, task)) = &plan.maintenance else { return Ok(()) };
+        // Any user may compact, but that is of no use without the defragmentation.
+        let first = MemberEndpoint::of(&self.seen.members[indexes[0]]).unwrap_or_default();
+        self.ask::<()>(indexes[0], Request::RequireRoot(first)).await.map_err(FixError::Access)?;
+        let ask = |index: usize, operation| self.maintain(indexes[index], operation);
+        Ok(maintenance::check(task, ask).await?)
+    }
+
+    async fn maintain(&self, at: usize, operation: Operation) -> Result<Reply, String> {
+        let member = &self.seen.members[at];
+        let endpoint = MemberEndpoint::of(member).unwrap_or_default();
+        let data_dir = member.local.as_ref().and_then(|local| local.data_dir.clone());
+        self.ask(at, Request::Maintain { endpoint, data_dir, operation }).await
+    }
+
+    /// Applies a plan that has passed [`Self::check`]. Running it again after an interruption is safe.
     pub async fn apply(&self, plan: &FixPlan, on_progress: &dyn Fn(&str)) -> Result<(), FixError> {
         let members = &self.seen.members;
         for (at, fix) in &plan.owners {
@@ -116,15 +133,7 @@ impl Examination {
             self.ask::<()>(*at, Request::FixOwner(fix.clone())).await.map_err(failed)?;
         }
         let Some((indexes, task)) = &plan.maintenance else { return Ok(()) };
-        // Any user may compact, but that is of no use without the defragmentation.
-        let first = MemberEndpoint::of(&members[indexes[0]]).unwrap_or_default();
-        self.ask::<()>(indexes[0], Request::RequireRoot(first)).await.map_err(FixError::Access)?;
-        let ask = |index: usize, operation| {
-            let member = &members[indexes[index]];
-            let endpoint = MemberEndpoint::of(member).unwrap_or_default();
-            let data_dir = member.local.as_ref().and_then(|local| local.data_dir.clone());
-            self.ask(indexes[index], Request::Maintain { endpoint, data_dir, operation })
-        };
+        let ask = |index: usize, operation| self.maintain(indexes[index], operation);
         maintenance::run(task, ask, |event| on_progress(&event.to_string())).await?;
         Ok(())
     }

@@ -144,6 +144,9 @@ impl DoctorArgs {
         if context.format == Format::Json {
             output::print_result(&output::to_json_line(&outcome))?;
         }
+        if let Some(failure) = outcome.fix.and_then(|fix| fix.failure) {
+            return Err(failure);
+        }
         outcome.diagnosis.failure().map_or(Ok(()), |kind| {
             let summary = outcome.diagnosis.faults().next().map(|fault| fault.summary.clone());
             Err(Failure {
@@ -195,11 +198,9 @@ impl Doctor<'_> {
         };
         let fix = async {
             self.print(&render::render(&diagnosis))?;
-            if self.args.fix {
-                self.fix(&examination, &diagnosis).await.map(Some)
-            } else {
-                Ok(None)
-            }
+            let fix =
+                if self.args.fix { Some(self.fix(&examination, &diagnosis).await) } else { None };
+            Ok::<_, Failure>(fix)
         };
         let fix = fix.await;
         examination.close().await;

@@ -17,7 +17,7 @@ pub enum MaintenanceError {
         "member {member} runs etcd {version}, where a crash during defragmentation can corrupt data"
     )]
     UnsafeRelease { member: String, version: String },
-    #[error("a `lifeboat serve` daemon holds the defragmentation lock")]
+    #[error("another `doctor --fix` or a `lifeboat serve` daemon holds the defragmentation lock")]
     Locked,
     #[error("member {member} is still sending a snapshot")]
     SendingSnapshot { member: String },
@@ -53,7 +53,10 @@ impl Explain for MaintenanceError {
                 "if no member is being defragmented, run `etcdctl lease revoke 6c696665626f6174`"
             ),
             Self::SendingSnapshot { .. } => advise!("try again when the backup has finished"),
-            Self::DiskSpace { .. } => advise!("free disk space on that member's host"),
+            Self::DiskSpace { .. } => advise!(
+                "free disk space on that member's host",
+                "if most of the database is history, run `etcdctl compact REVISION` and `etcdctl defrag`, which then needs less"
+            ),
             Self::Failed { .. } => advise!(
                 "check that member's log before you try again; with authentication enabled, use a user with the root role"
             ),

@@ -10,7 +10,7 @@ mod report;
 mod sequence;
 
 pub use error::MaintenanceError;
-pub use lock::{LOCK_ID, lock_for_daemon, unlock_for_daemon};
+pub use lock::{LOCK_ID, lock_for_daemon, ttl_of_this_host, unlock_for_daemon};
 pub use operation::{Operation, Reply, perform};
 pub use report::{Event, MemberReport, Report};
-pub use sequence::{Task, list_due, run, run_on};
+pub use sequence::{Task, check, list_due, run, run_on};

@@ -19,10 +19,10 @@ pub enum Operation {
     Defragment,
     /// Disarms all of the cluster's NOSPACE alarms.
     DisarmNoSpace,
-    /// Takes the cluster's defragmentation lock, unless a daemon holds it.
-    Lock,
+    /// Takes the cluster's defragmentation lock, with this TTL, unless another holder has it.
+    Lock(i64),
     /// Releases the lock that [`Operation::Lock`] took.
-    Unlock,
+    Unlock(i64),
 }
 
 /// The result of an [`Operation`].
@@ -73,11 +73,11 @@ pub async fn perform(
         },
         Operation::Defragment => connection.defragment().await.map(|()| None),
         Operation::DisarmNoSpace => connection.disarm_all(AlarmKind::NoSpace).await.map(|()| None),
-        Operation::Lock => lock::acquire(connection).await.map(|is_taken| {
+        Operation::Lock(ttl) => lock::acquire(connection, *ttl).await.map(|is_taken| {
             has_lock = is_taken;
             None
         }),
-        Operation::Unlock => lock::release(connection).await.map(|()| None),
+        Operation::Unlock(ttl) => lock::release(connection, *ttl).await.map(|()| None),
     };
     result.map(|state| Reply { state, has_lock }).map_err(|error| one_line(&error))
 }

@@ -1,7 +1,7 @@
 //! The order of the steps, and the safety checks between them.
 
 use crate::{
-    Event, MaintenanceError, MemberReport, Operation, Reply, Report, operation::MemberState,
+    Event, MaintenanceError, MemberReport, Operation, Reply, Report, lock, operation::MemberState,
 };
 use etcd_schema::EtcdRelease;
 use futures::future::try_join_all;
@@ -43,6 +43,8 @@ pub async fn run<F: Future<Output = Result<Reply, String>>>(
 ) -> Result<Report, MaintenanceError> {
     let cluster = Cluster { task, ask: &ask };
     let states = cluster.check().await?;
+    let _host_lock = lock::lock_host(states[0].cluster)?;
+    check_disks(task, &states)?;
     // A full cluster grants no lease to anybody, and the request would raise the alarm.
     let rejects_leases = |it: &MemberState| {
         it.has_no_space_alarm || it.quota_bytes.is_some_and(|quota| it.file_bytes >= quota)
@@ -51,16 +53,38 @@ pub async fn run<F: Future<Output = Result<Reply, String>>>(
         return run_on(task, None, &ask, on_event).await;
     }
     let at = states.iter().position(|it| !it.is_learner).expect("the check requires a voter");
-    if !cluster.change(at, "take the defragmentation lock on", Operation::Lock).await?.has_lock {
+    let ttl = lock::ttl_of_this_host();
+    if !cluster.change(at, "take the defragmentation lock on", Operation::Lock(ttl)).await?.has_lock
+    {
         return Err(MaintenanceError::Locked);
     }
     let result = run_on(task, None, &ask, on_event).await;
     // After a failed request etcd may still be defragmenting. A lock that is left expires, and
-    // delays only the daemons.
+    // delays only daemons and other hosts.
     if !matches!(result, Err(MaintenanceError::Failed { .. })) {
-        drop(ask(at, Operation::Unlock).await);
+        drop(ask(at, Operation::Unlock(ttl)).await);
     }
     result
+}
+
+/// Checks what [`run`] checks before its first change, except for the lease. Changes nothing.
+pub async fn check<F: Future<Output = Result<Reply, String>>>(
+    task: &Task,
+    ask: impl Fn(usize, Operation) -> F,
+) -> Result<(), MaintenanceError> {
+    let states = Cluster { task, ask }.check().await?;
+    lock::lock_host(states[0].cluster)?;
+    check_disks(task, &states)
+}
+
+/// How much a compaction frees is known only afterwards, so it is assumed to free nothing.
+fn check_disks(task: &Task, states: &[MemberState]) -> Result<(), MaintenanceError> {
+    for (member, state) in task.members.iter().zip(states) {
+        if is_due(task, state) || task.compact_to.is_some() && !state.is_learner {
+            check_disk(member, state, &mut |_: Event| {})?;
+        }
+    }
+    Ok(())
 }
 
 /// Returns the indexes of the members that [`run`] would defragment, in order. Changes nothing.

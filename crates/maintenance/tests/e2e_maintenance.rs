@@ -3,7 +3,8 @@
 
 use etcd_live::{ConnectOptions, Connection, Connector, Transaction};
 use maintenance::{
-    Event, LOCK_ID, MaintenanceError, Operation, Report, Task, lock_for_daemon, perform, run,
+    Event, LOCK_ID, MaintenanceError, Operation, Report, Task, check, lock_for_daemon, perform,
+    run, ttl_of_this_host,
 };
 use serde_json::{Value, json};
 use std::{cell::RefCell, time::Duration};
@@ -77,7 +78,7 @@ impl Scene {
             let mut reply = json!(perform(&self.members[at], Some(data_dir), &operation).await?);
             match operation {
                 Operation::Inspect => edit(at, &mut reply["state"]),
-                Operation::Lock | Operation::Unlock => {}
+                Operation::Lock(_) | Operation::Unlock(_) => {}
                 change => self.changes.borrow_mut().push((at, change)),
             }
             Ok(serde_json::from_value(reply).unwrap())
@@ -140,7 +141,7 @@ fn the_leader_is_last_and_a_snapshot_is_waited_for() {
             state["disk_free_bytes"] = Value::Null;
         };
         // The lock of an interrupted run is taken over, and released at the end.
-        perform(&scene.members[1], None, &Operation::Lock).await.unwrap();
+        perform(&scene.members[1], None, &Operation::Lock(ttl_of_this_host())).await.unwrap();
         scene.run(&task, moving).await.unwrap();
         lock_for_daemon(&scene.members[0]).await.unwrap();
         scene.members[0].revoke_lease(LOCK_ID).await.unwrap();
@@ -161,6 +162,12 @@ fn the_leader_is_last_and_a_snapshot_is_waited_for() {
             waiting.await.unwrap();
             assert!(scene.take_defragmented().is_empty());
             lock_for_daemon(&scene.members[0]).await.unwrap_err();
+            let members = &scene.members;
+            let ask = |at: usize, operation: Operation| async move {
+                perform(&members[at], None, &operation).await
+            };
+            let second = check(&task, ask).await;
+            assert!(matches!(second, Err(MaintenanceError::Locked)), "{second:?}");
             drop(streams);
         };
         tokio::join!(scene.run(&task, |_, _| {}), cancel).0.unwrap();
@@ -193,15 +200,18 @@ fn an_unsafe_run_is_refused() {
         let partial = Task { members: task.members[..2].to_vec(), ..task.clone() };
         let error = scene.run(&partial, |_, _| {}).await.unwrap_err().to_string();
         assert!(error.contains(&task.members[2]) && error.contains("is missing"), "{error}");
-        lock_for_daemon(&scene.members[0]).await.unwrap();
-        let error = scene.run(&task, |_, _| {}).await;
-        assert!(matches!(error, Err(MaintenanceError::Locked)), "{error:?}");
-        scene.members[0].revoke_lease(LOCK_ID).await.unwrap();
+        // The lease of a daemon, then that of a run on another host.
+        for ttl in [45 * 60, ttl_of_this_host() + 1] {
+            scene.members[0].grant_lease(LOCK_ID, ttl).await.unwrap();
+            let error = scene.run(&task, |_, _| {}).await;
+            assert!(matches!(error, Err(MaintenanceError::Locked)), "{error:?}");
+            scene.members[0].revoke_lease(LOCK_ID).await.unwrap();
+        }
         assert_eq!(scene.changes.take(), []);
 
         let error = scene.run(&task, |_, state| state["disk_free_bytes"] = json!(1000)).await;
         assert!(matches!(error, Err(MaintenanceError::DiskSpace { free: 1000, .. })), "{error:?}");
-        assert!(scene.take_defragmented().is_empty());
+        assert_eq!(scene.changes.take(), []);
 
         scene.cluster.kill(2);
         let error = scene.run(&task, |_, _| {}).await;

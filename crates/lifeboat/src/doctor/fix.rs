@@ -14,23 +14,34 @@ const BACKUP_HINT: &str = "the backup connects from this machine, with the confi
     connection flags (--cacert, --cert, --key, --user); \
     correct those, or take it with `lifeboat backup` and pass --no-backup";
 
-#[derive(serde::Serialize)]
+#[derive(Default, serde::Serialize)]
 pub(super) struct FixOutcome {
     actions: Vec<String>,
     pub(super) applied: bool,
+    /// Why the plan was not started or not completed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    error: Option<String>,
+    #[serde(skip)]
+    pub(super) failure: Option<Failure>,
 }
 
 impl Doctor<'_> {
-    pub(super) async fn fix(
+    pub(super) async fn fix(&self, examination: &Examination, diagnosis: &Diagnosis) -> FixOutcome {
+        let mut outcome = FixOutcome::default();
+        let failure = self.try_fix(examination, diagnosis, &mut outcome).await.err();
+        FixOutcome { error: failure.as_ref().map(one_line), failure, ..outcome }
+    }
+
+    async fn try_fix(
         &self,
         examination: &Examination,
         diagnosis: &Diagnosis,
-    ) -> Result<FixOutcome, Failure> {
+        outcome: &mut FixOutcome,
+    ) -> Result<(), Failure> {
         let plan = examination.plan_fixes(diagnosis);
-        let mut outcome = FixOutcome { actions: plan.actions.clone(), applied: false };
+        outcome.actions.clone_from(&plan.actions);
         if plan.actions.is_empty() {
-            self.print("\nNothing was changed: no safe fix applies.\n")?;
-            return Ok(outcome);
+            return self.print("\nNothing was changed: no safe fix applies.\n");
         }
         let without_backup = |failure: &Failure| Failure {
             exit: failure.exit,
@@ -54,12 +65,15 @@ impl Doctor<'_> {
             Format::Json => stderr_text!("{plan_text}"),
             _ => self.print(&plan_text)?,
         }
+        if let Err(error) = examination.check(&plan).await {
+            self.print("Nothing was changed: the plan cannot be completed.\n")?;
+            return Err(error.into());
+        }
         if let Err(why) = backups {
             stderr_line!("warning: no backup is taken first, because {why}");
         }
         if self.args.dry_run {
-            self.print("Nothing was changed.\n")?;
-            return Ok(outcome);
+            return self.print("Nothing was changed.\n");
         }
         if !self.args.yes {
             confirm()?;
@@ -82,7 +96,7 @@ impl Doctor<'_> {
             ),
             _ => failure,
         })?;
-        self.print("Fixed: all steps of the plan are done.\n")?;
-        Ok(FixOutcome { applied: true, ..outcome })
+        outcome.applied = true;
+        self.print("Fixed: all steps of the plan are done.\n")
     }
 }

@@ -57,9 +57,11 @@ fn nothing_is_fixed_if_the_backup_fails_and_live_keys_need_a_larger_quota() {
     assert_ne!(failed.stderr_has(&["nothing was changed", "--no-backup"]).code, Some(0));
     scene.client().etcdctl(["get", "probe", "--rev=2"]);
 
-    let run =
-        scene.shell(&fix).stderr_has(&["no repository is configured", "--quota-backend-bytes"]);
+    let run = scene.shell(&format!("{fix} -w json"));
+    let run = run.stderr_has(&["no repository is configured", "--quota-backend-bytes"]);
     assert_ne!(run.code, Some(0));
+    let outcome = run.json()["fix"].clone();
+    assert!(outcome["applied"] == false && outcome["error"].is_string(), "{outcome}");
     assert!(scene.client().etcdctl(["alarm", "list"]).stdout.contains("NOSPACE"));
 }
 
