@@ -30,6 +30,10 @@ pub(crate) struct Load {
     slow_fsyncs: f64,
     late_heartbeats: f64,
     started_unix_seconds: Option<f64>,
+    /// Whether it has never been compacted, although most of its revisions are history.
+    is_never_compacted: bool,
+    open_files: f64,
+    open_files_max: Option<f64>,
 }
 
 impl Load {
@@ -38,7 +42,12 @@ impl Load {
             |series: &str| metrics.get(&format!("etcd_disk_wal_fsync_duration_seconds_{series}"));
         let fsyncs = fsync("count").unwrap_or_default();
         let fast = fsync(&format!(r#"bucket{{le="{SLOW_FSYNC_SECONDS}"}}"#)).unwrap_or(fsyncs);
+        let mvcc = |series: &str| metrics.get(&format!("etcd_debugging_mvcc_{series}"));
+        let has_history = mvcc("current_revision") > mvcc("keys_total").map(|keys| keys * 10.0);
         Self {
+            is_never_compacted: has_history && mvcc("compact_revision").is_some_and(|it| it <= 0.0),
+            open_files: metrics.get("process_open_fds").unwrap_or_default(),
+            open_files_max: metrics.get("process_max_fds"),
             file_bytes: status.db_size.unsigned_abs(),
             used_bytes: status.db_size_in_use.unsigned_abs(),
             quota_bytes: status.quota_bytes(metrics),
@@ -53,6 +62,11 @@ impl Load {
 
     fn is_near_quota(&self) -> bool {
         self.quota_bytes.is_some_and(|quota| self.file_bytes >= quota / 100 * QUOTA_WARNING_PERCENT)
+    }
+
+    fn grows_unchecked(&self) -> bool {
+        self.is_never_compacted
+            && self.quota_bytes.is_some_and(|quota| self.used_bytes >= quota / 4)
     }
 
     pub(crate) fn is_fragmented(&self) -> bool {
@@ -73,6 +87,10 @@ pub(crate) fn diagnose(seen: &Observations, findings: &mut Vec<Finding>) {
             quota.unwrap_or(DEFAULT_QUOTA_BYTES).saturating_mul(2)
         ))
     };
+    let uncompacted = sizes(Load::grows_unchecked);
+    let auto_compact = (!uncompacted.is_empty()).then(|| {
+        Step::manual("the database has never been compacted: unless a client will do that, set --auto-compaction-retention=1h on each member")
+    });
     let fix = |text| {
         let first = (!seen.can_defragment() && !seen.members.iter().any(MemberFacts::is_denied)).then(|| {
             Step::manual("all members must serve and be reachable: start those that are down, remove lost ones with `etcdctl member remove ID`, or pass a cluster file")
@@ -87,19 +105,24 @@ pub(crate) fn diagnose(seen: &Observations, findings: &mut Vec<Finding>) {
                     "alarm NOSPACE is active: writes fail with `database space exceeded`".into()
                 ])
                 .evidence(sizes(|_| true))
-                .cure(fix.chain([raise_quota()])),
+                .cure(fix.chain([raise_quota()]).chain(auto_compact)),
         );
     } else if !near_quota.is_empty() {
         let summary = format!("the database has used over {QUOTA_WARNING_PERCENT}% of its quota");
-        let cure = fix("compact, and defragment each member").chain([raise_quota()]);
+        let cure =
+            fix("compact, and defragment each member").chain([raise_quota()]).chain(auto_compact);
         findings
             .push(Finding::new(Cause::QuotaNearlyReached, summary).evidence(near_quota).cure(cure));
     } else if !fragmented.is_empty() {
         let finding =
             Finding::new(Cause::Fragmented, "over half of the database file is free space");
         findings.push(finding.evidence(fragmented).cure(fix("defragment each member")));
+    } else if auto_compact.is_some() {
+        let finding = Finding::new(Cause::NeverCompacted, "the database keeps all its history");
+        findings.push(finding.evidence(uncompacted).cure(auto_compact));
     }
     for (member, state) in seen.responding() {
+        findings.extend(check_open_files(member, &state.load));
         findings.extend(check_disk(member, &state.load));
         findings.extend(check_heartbeats(seen, member, &state.load));
     }
@@ -110,6 +133,15 @@ fn describe_size((member, state): (&MemberFacts, &MemberState)) -> String {
         (humanize_bytes(state.load.file_bytes), humanize_bytes(state.load.used_bytes));
     let quota = state.load.quota_bytes.map(|bytes| format!(", quota {}", humanize_bytes(bytes)));
     format!("{}: file {file}, in use {used}{}", member.name, quota.unwrap_or_default())
+}
+
+fn check_open_files(member: &MemberFacts, load: &Load) -> Option<Finding> {
+    let (open, max) = (load.open_files, load.open_files_max?);
+    (open >= max * 0.8).then(|| {
+        Finding::about(member, Cause::FileLimitNearlyReached, "is close to its limit of open files")
+            .evidence([format!("it has {open} of {max} files and connections open")])
+            .cure([Step::manual("find the clients with many connections, or raise LimitNOFILE=")])
+    })
 }
 
 fn check_disk(member: &MemberFacts, load: &Load) -> Option<Finding> {
@@ -168,5 +200,11 @@ mod tests {
             causes(Load { file_bytes: 500 << 20, used_bytes: 1, ..idle }),
             [Cause::Fragmented]
         );
+        let growing = Load { is_never_compacted: true, quota_bytes: Some(1000), ..idle };
+        assert_eq!(causes(Load { used_bytes: 249, ..growing }), []);
+        assert_eq!(causes(Load { used_bytes: 250, ..growing }), [Cause::NeverCompacted]);
+        let limited = Load { open_files_max: Some(1000.0), ..idle };
+        assert_eq!(causes(Load { open_files: 700.0, ..limited }), []);
+        assert_eq!(causes(Load { open_files: 850.0, ..limited }), [Cause::FileLimitNearlyReached]);
     }
 }

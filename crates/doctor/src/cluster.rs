@@ -142,7 +142,6 @@ fn compare_hashes(seen: &Observations) -> Vec<Finding> {
 
 /// Reports the members that do not serve, unless another finding explains why.
 pub(crate) fn diagnose_availability(seen: &Observations, findings: &mut Vec<Finding>) {
-    let has_quorum = seen.has_quorum();
     let never_started: Vec<_> =
         seen.listed_members().iter().filter(|it| it.name.is_empty()).collect();
     for listed in &never_started {
@@ -164,7 +163,7 @@ pub(crate) fn diagnose_availability(seen: &Observations, findings: &mut Vec<Find
         }
         let is_new = never_started.iter().any(|listed| member.is(listed));
         if !is_explained(findings, member) && !is_new && !is_out_of_reach(seen, member) {
-            findings.extend(report_failure(seen, member, has_quorum));
+            findings.extend(report_failure(seen, member));
         }
     }
     for listed in list_unqueried(seen).filter(|listed| seen.is_linked(listed.id) == Some(false)) {
@@ -178,7 +177,7 @@ pub(crate) fn diagnose_availability(seen: &Observations, findings: &mut Vec<Find
         findings.push(finding.cure([Step::manual("specify the endpoint of a voting member")]));
     }
     // For a single member, the finding about that member says it all.
-    if has_quorum == Some(false) && seen.listed_members().len() != 1 && seen.members.len() > 1 {
+    if seen.lacks_quorum_from_here() && seen.listed_members().len() != 1 && seen.members.len() > 1 {
         findings.push(report_no_quorum(seen, findings));
     }
 }
@@ -202,12 +201,19 @@ pub(crate) fn is_out_of_reach(seen: &Observations, member: &MemberFacts) -> bool
         && listed.is_some_and(|listed| seen.is_linked(listed.id) == Some(true))
 }
 
-/// Describes the members about which nothing is known, other than that they are not down.
+/// Describes the members that were not examined, or only queried in vain.
 pub(crate) fn list_unreached(seen: &Observations) -> Vec<String> {
     let unqueried = list_unqueried(seen).filter(|listed| seen.is_linked(listed.id) != Some(false));
     let out_of_reach = seen.members.iter().filter(|member| is_out_of_reach(seen, member));
     let names = unqueried.map(|listed| &listed.name).chain(out_of_reach.map(|member| &member.name));
-    names.map(|name| format!("{name}: not reachable from here; run doctor on its host")).collect()
+    let names = names.chain(&seen.unexamined);
+    let lines =
+        names.map(|name| format!("{name}: not reachable from here; run doctor on its host"));
+    let failed = seen.members.iter().filter(|it| it.has_failed() && it.local.is_none());
+    let failed = failed.filter(|it| !is_out_of_reach(seen, it));
+    lines
+        .chain(failed.map(|it| format!("{}: its host and its log; run doctor there", it.name)))
+        .collect()
 }
 
 fn report_denial(seen: &Observations) -> Option<Finding> {
@@ -228,11 +234,8 @@ fn is_unlisted(seen: &Observations, member: &MemberFacts) -> bool {
     member.local.is_none() && !listed.is_empty() && !listed.iter().any(|listed| member.is(listed))
 }
 
-fn report_failure(
-    seen: &Observations,
-    member: &MemberFacts,
-    has_quorum: Option<bool>,
-) -> Option<Finding> {
+fn report_failure(seen: &Observations, member: &MemberFacts) -> Option<Finding> {
+    let has_quorum = seen.has_quorum() == Some(true);
     let fault = member.live.as_ref()?.fault.as_ref()?;
     let about = |cause, predicate| {
         Finding::about(member, cause, predicate).evidence([fault.message.clone()])
@@ -257,7 +260,7 @@ fn report_failure(
                 .cure([Step::manual("correct the endpoint, or remove it from your list")])
         }
         // The finding about the quorum covers it.
-        FaultKind::Stalled if has_quorum == Some(false) && seen.listed_members().len() > 1 => {
+        FaultKind::Stalled if seen.lacks_quorum_from_here() && seen.listed_members().len() > 1 => {
             return None;
         }
         FaultKind::Stalled => {
@@ -267,7 +270,14 @@ fn report_failure(
                 )])
                 .cure(examine_host)
         }
-        FaultKind::Silent | FaultKind::Hangs if has_quorum == Some(false) => {
+        FaultKind::Silent if member.is_unseen() && !has_quorum => {
+            about(Cause::MemberDown, "cannot be reached from here")
+                .cure([Step::manual(
+                    "check that its host is on, and the network and firewalls in between",
+                )])
+                .cure(examine_host)
+        }
+        FaultKind::Silent | FaultKind::Hangs if !has_quorum => {
             let wait = "a starting etcd responds only once it has quorum; if the other members run, check its host, disk and network";
             about(Cause::MemberDown, "does not respond")
                 .cure([Step::manual(wait)])
@@ -276,6 +286,11 @@ fn report_failure(
         FaultKind::Silent | FaultKind::Hangs => about(Cause::MemberDown, "does not respond")
             .cure([Step::manual("check its host, disk and network; restart etcd if it hangs")])
             .cure(examine_host),
+        FaultKind::Refused if member.files.is_in_use => {
+            let step = "make its --listen-client-urls include the address of its --advertise-client-urls, and check the firewall";
+            about(Cause::MemberDown, "runs, but refuses connections at its client URL")
+                .cure([Step::manual(step)])
+        }
         FaultKind::Refused => about(Cause::MemberDown, "is down")
             .cure(examine_host)
             .cure(start_or_replace(seen, member)),
@@ -317,30 +332,54 @@ fn report_never_started(seen: &Observations, listed: &ListedMember) -> Finding {
 }
 
 fn report_no_quorum(seen: &Observations, causes: &[Finding]) -> Finding {
-    let listed = seen.listed_members().iter().filter(|listed| !listed.is_learner).count();
-    let voters = if listed == 0 { seen.members.len() } else { listed };
+    let (voters, is_certain) = (seen.count_voters(), seen.has_quorum().is_some());
     let running = seen.responding().count();
     let count =
         format!("{running} of {voters} members respond, and quorum needs {}", voters / 2 + 1);
     let leaderless = seen.responding().filter(|(_, state)| state.leader.is_none());
     let first = if causes.iter().any(|it| it.cause < Cause::NoQuorum) {
         "cure the causes above first; that loses no data"
+    } else if !is_certain {
+        "run doctor on the host of another member; if the cluster serves there, repair the network of this host"
     } else if running * 2 > voters {
         "check the network, the firewall and the certificates between the peer ports"
     } else {
         "bring back the members that do not respond (see below); that loses no data"
     };
-    Finding::new(Cause::NoQuorum, "the cluster has no quorum")
+    let doubt = seen.members.iter().any(MemberFacts::is_unseen).then(|| {
+        "this host may be cut off from the members that do not respond, and they may still serve".to_owned()
+    });
+    // With these causes, all members may be intact.
+    let only_disconnects = |it: &Finding| {
+        use Cause::{
+            CertificateExpired, CertificateMismatch, NameLookupFailed, PeerSchemeMismatch,
+        };
+        matches!(
+            it.cause,
+            CertificateExpired | CertificateMismatch | NameLookupFailed | PeerSchemeMismatch
+        )
+    };
+    let rebuild = (!causes.iter().any(only_disconnects))
+        .then(|| rebuild_from_member(seen, "only if a majority is lost for good"));
+    let view = if is_certain { "" } else { ", as seen from here" };
+    Finding::new(Cause::NoQuorum, format!("the cluster has no quorum{view}"))
         .evidence([count])
         .evidence(leaderless.map(|(member, _)| format!("{} has no leader", member.name)))
-        .cure([
-            Step::manual(first),
-            rebuild_from_member(seen, "only if a majority is lost for good"),
-        ])
+        .evidence(doubt)
+        .cure([Step::manual(first)])
+        .cure(rebuild)
 }
 
-/// Rebuilds the cluster from the member with the latest data.
+/// Rebuilds the cluster from the member with the latest data, unless some members were not seen.
 pub(crate) fn rebuild_from_member(seen: &Observations, condition: &str) -> Step {
+    let unseen = seen.members.iter().filter(|it| it.is_unseen()).map(|it| &it.name);
+    let unseen: Vec<_> = unseen.chain(&seen.unexamined).map(String::as_str).collect();
+    if !unseen.is_empty() {
+        return Step::manual(format!(
+            "{condition}, see docs/runbook.md; first check the state of {} on the hosts themselves",
+            unseen.join(", ")
+        ));
+    }
     let has_data = |member: &&MemberFacts| {
         seen.responding().any(|(running, _)| running.name == member.name)
             || member.data.last_index().is_some() && !crate::data::is_foreign(seen, member)

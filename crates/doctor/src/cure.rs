@@ -120,9 +120,9 @@ impl MemberFacts {
                 Step::run("start etcd", format!("systemctl restart {}", quote(unit))).on(self)
             }
             Some(Service::Command(commands)) => Step::run("start etcd", &commands.start).on(self),
-            Some(Service::StaticPod(_)) => {
-                Step::manual("wait up to five minutes for the kubelet to restart etcd")
-            }
+            Some(Service::StaticPod(_)) => Step::manual(
+                "wait up to five minutes for the kubelet to restart etcd; if it does not, see `journalctl -u kubelet`",
+            ),
             None => Step::manual(format!("start etcd on the host of {}", self.name)),
         }
     }

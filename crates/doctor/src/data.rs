@@ -12,10 +12,11 @@ use crate::{
     local::LocalMember,
 };
 use data_dir::{
-    OfflineError, Outline, StoppedMember, StoreOutline, WalOutline, outline,
+    OfflineError, Outline, StoppedMember, StoreOutline, WalOutline, list_raft_members, outline,
     repair::{RepairError, check},
 };
 use etcd_live::one_line;
+use etcd_schema::Member;
 use hosts::quote;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -27,6 +28,8 @@ pub(crate) use startup::is_foreign;
 pub(crate) struct DataFacts {
     contents: Contents,
     members: Vec<ListedMember>,
+    /// The members in the raft snapshot and the WAL, if the database lacks some client URL.
+    raft_members: Vec<ListedMember>,
     damage: Option<Damage>,
 }
 
@@ -66,6 +69,11 @@ impl DataFacts {
     /// The member list in the data.
     pub(crate) fn members(&self) -> &[ListedMember] {
         &self.members
+    }
+
+    /// That list, or else a less exact one that does not need the database.
+    pub(crate) fn recorded_members(&self) -> &[ListedMember] {
+        if self.members.is_empty() { &self.raft_members } else { &self.members }
     }
 
     /// The index of its last raft entry, if the data is intact.
@@ -141,15 +149,26 @@ pub(crate) fn read(member: &mut MemberFacts) {
             Contents::Unreadable(one_line(&error))
         }
     };
-    let stored = member.data.store().into_iter().flat_map(|store| store.members.clone());
-    let members = stored.map(|it| ListedMember {
+    let convert = |it: Member| ListedMember {
         id: it.id,
         name: it.name,
         peer_urls: it.peer_urls,
         client_urls: it.client_urls,
         is_learner: it.is_learner,
-    });
-    member.data.members = members.collect();
+    };
+    let data = &mut member.data;
+    let stored = data.store().map(|store| store.members.clone()).unwrap_or_default();
+    data.members = stored.into_iter().map(convert).collect();
+    if data.members.is_empty() || data.members.iter().any(|it| it.client_urls.is_empty()) {
+        data.raft_members = list_raft_members(&files).into_iter().map(convert).collect();
+    }
+    for listed in data.members.iter_mut().filter(|it| it.client_urls.is_empty()) {
+        let mut published = data.raft_members.iter().filter(|it| !it.client_urls.is_empty());
+        if let Some(known) = published.find(|it| it.id == listed.id) {
+            listed.name.clone_from(&known.name);
+            listed.client_urls.clone_from(&known.client_urls);
+        }
+    }
 }
 
 /// On tmpfs, reading a hole of a mapped file takes space, and kills the process if there is none.

@@ -87,7 +87,8 @@ impl Diagnosis {
     /// The class of the faults, from which an exit code follows.
     pub fn failure(&self) -> Option<FailureKind> {
         let has = |causes: &[Cause]| self.faults().any(|fault| causes.contains(&fault.cause));
-        let symptoms = [Cause::MemberDown, Cause::NoQuorum, Cause::HostUnreachable];
+        let symptoms =
+            [Cause::MemberDown, Cause::NoQuorum, Cause::PeerUnreachable, Cause::HostUnreachable];
         let is_unexplained = self.faults().all(|fault| symptoms.contains(&fault.cause));
         if self.healthy {
             None

@@ -4,6 +4,7 @@
 //! request, their files are read until 1.5, and the data of the cluster is checked until 1.8.
 
 mod contents;
+mod peers;
 
 use crate::{
     BackupFacts, Diagnosis, data,
@@ -166,6 +167,14 @@ impl Examination {
                     return Err(ExamineError::NoEtcd);
                 }
                 examination.examine_here(found, options, &others, on_waiting).await?;
+                // A config file that was not read may only be out of this user's sight.
+                let is_hidden = |member: &MemberFacts| {
+                    let error = member.local.as_ref().and_then(|it| it.settings_error.as_ref());
+                    error.is_some_and(|it| !it.contains("cannot parse")) && !member.log.has_exited()
+                };
+                if examination.seen.members.iter().any(is_hidden) {
+                    return Err(ExamineError::NoEtcd);
+                }
             }
             Scope::Endpoints { options, endpoints, directory } => {
                 let mut locals = Vec::new();
@@ -228,7 +237,8 @@ impl Examination {
 
         // The data lists the other members, also while this one is down. A directory that belongs
         // to no etcd of this host may be a copy, so its members are not contacted.
-        let (mut listed, mut own) = (Vec::<ListedMember>::new(), Vec::new());
+        let (mut recorded, mut guessed) = (Vec::<ListedMember>::new(), Vec::<ListedMember>::new());
+        let (mut own, mut has_own_list) = (Vec::new(), false);
         for (at, member) in members.iter().enumerate() {
             let mut urls = member.local.iter().flat_map(|local| &local.client_urls);
             let Some(endpoint) = urls.find_map(|url| url.parse::<Endpoint>().ok()) else {
@@ -237,14 +247,17 @@ impl Examination {
             let mut stored = member.clone();
             let _ = timeout_at(deadline - self.patience / 2, in_thread(&mut stored, &[data::read]))
                 .await;
-            listed
-                .extend(stored.data.members().iter().filter(|it| it.name != member.name).cloned());
+            has_own_list |= !stored.data.recorded_members().is_empty();
+            let known = peers::list(&stored);
+            guessed.extend(known.iter().filter_map(|it| peers::guess_client_url(member, it)));
+            recorded.extend(known);
             own.push((at, endpoint));
         }
         let seeds: Vec<_> = own.iter().map(|(_, it)| it).chain(endpoints).cloned().collect();
         let mut responses = match &connector {
             Ok(connector) => {
-                Watch { connector, deadline, on_waiting }.run(&seeds, Some(&listed)).await
+                let known: Vec<_> = recorded.iter().cloned().chain(guessed).collect();
+                Watch { connector, deadline, on_waiting }.run(&seeds, Some(&known)).await
             }
             Err(why) => seeds.iter().map(|endpoint| LiveFacts::unusable(endpoint, why)).collect(),
         }
@@ -254,15 +267,39 @@ impl Examination {
         }
         let others: Vec<_> = responses.collect();
         let states = members.iter().filter_map(|it| it.live.as_ref()).chain(&others);
-        listed.splice(
-            0..0,
-            states
-                .filter_map(|live| live.state.clone())
-                .flat_map(|it| it.members)
-                .collect::<Vec<_>>(),
-        );
+        let mut listed: Vec<_> =
+            states.filter_map(|live| live.state.clone()).flat_map(|it| it.members).collect();
+        let own_cluster = members.iter().find_map(|it| Some(it.state()?.cluster_id));
+        if own_cluster.is_none() {
+            let is_new = |peer: &&ListedMember| {
+                listed.iter().all(|it| it.name != peer.name && it.id != peer.id)
+            };
+            let names = recorded.iter().filter(is_new).map(|peer| peer.name.clone());
+            self.seen.unexamined = names.filter(|name| !name.is_empty()).collect();
+        }
+        // A guessed or outdated URL is no evidence against a member.
+        let current = if listed.is_empty() { recorded.clone() } else { listed.clone() };
+        listed.extend(recorded);
         for live in others {
-            add_response(&mut members, live, &listed);
+            let is_relevant = match &live.state {
+                Some(state) if own_cluster.is_none_or(|id| id == state.cluster_id) => true,
+                Some(_) => listed.iter().any(|it| it.has_client_url(&live.endpoint)),
+                None => {
+                    current.is_empty() || current.iter().any(|it| it.has_client_url(&live.endpoint))
+                }
+            };
+            if is_relevant || !live.is_discovered {
+                add_response(&mut members, live, &listed);
+            }
+        }
+        self.seen.unexamined.retain(|name| members.iter().all(|it| it.name != *name));
+        self.seen.unexamined.dedup();
+        if !has_own_list
+            && listed.is_empty()
+            && members.iter().any(|it| it.has_failed() && it.local.is_some())
+        {
+            let why = "other members: none is known; if there are any, pass --endpoints";
+            self.seen.unchecked.push(why.to_owned());
         }
         for member in &mut members {
             let own = listed.iter().find(|listed| member.is(listed));

@@ -27,6 +27,8 @@ pub(crate) struct Observations {
     pub(crate) invocation: Invocation,
     pub(crate) objects: ObjectFacts,
     pub(crate) backups: Option<BackupFacts>,
+    /// The names of members that a local member knows of, but that could not be queried.
+    pub(crate) unexamined: Vec<String>,
     /// Checks of the whole cluster that were not made, and why.
     pub(crate) unchecked: Vec<String>,
 }
@@ -64,6 +66,22 @@ impl MemberFacts {
         self.live.as_ref().is_some_and(LiveFacts::is_serving)
     }
 
+    /// Why it does not serve Lifeboat.
+    pub(crate) fn fault(&self) -> Option<FaultKind> {
+        Some(self.live.as_ref()?.fault.as_ref()?.kind)
+    }
+
+    /// Whether it was queried and does not serve, for a reason that is not on Lifeboat's side.
+    pub(crate) fn has_failed(&self) -> bool {
+        self.live.as_ref().is_some_and(LiveFacts::has_failed)
+    }
+
+    /// Whether neither it nor its host has responded. It may well serve other clients.
+    pub(crate) fn is_unseen(&self) -> bool {
+        self.host_error.is_some()
+            || self.has_failed() && self.local.is_none() && self.state().is_none()
+    }
+
     /// The name by which `recover` knows it, also if only its data directory was examined.
     pub(crate) fn etcd_name(&self) -> &str {
         let is_unnamed = self.local.as_ref().is_some_and(|local| local.name.is_none());
@@ -72,14 +90,12 @@ impl MemberFacts {
 
     /// Whether it rejects the user, or the lack of one.
     pub(crate) fn is_denied(&self) -> bool {
-        let fault = self.live.as_ref().and_then(|live| live.fault.as_ref());
-        fault.is_some_and(|fault| fault.kind == FaultKind::Denied)
+        self.fault() == Some(FaultKind::Denied)
     }
 
     /// Whether a gRPC proxy or kine responded at its endpoint.
     pub(crate) fn is_other_server(&self) -> bool {
-        let fault = self.live.as_ref().and_then(|live| live.fault.as_ref());
-        fault.is_some_and(|fault| matches!(fault.kind, FaultKind::Proxy | FaultKind::Kine))
+        matches!(self.fault(), Some(FaultKind::Proxy | FaultKind::Kine))
     }
 
     /// Whether this is the listed member.
@@ -152,12 +168,26 @@ impl Observations {
         if self.serving().next().is_some() {
             return Some(true);
         }
-        let has_failed =
-            |member: &&MemberFacts| member.live.as_ref().is_some_and(LiveFacts::has_failed);
-        let failed = self.members.iter().filter(has_failed).count();
+        // Silence may only mean that this host is cut off.
+        let is_down = |it: &MemberFacts| !it.is_unseen() || it.fault() != Some(FaultKind::Silent);
+        self.has_lost_majority(is_down).then_some(false)
+    }
+
+    /// Whether too many members fail for a quorum, as far as this host can see.
+    pub(crate) fn lacks_quorum_from_here(&self) -> bool {
+        self.serving().next().is_none() && self.has_lost_majority(|_| true)
+    }
+
+    fn has_lost_majority(&self, counts: impl Fn(&MemberFacts) -> bool) -> bool {
+        let failed = self.members.iter().filter(|it| it.has_failed() && counts(it)).count();
+        let is_size_known = !self.listed_members().is_empty() || self.unexamined.is_empty();
+        is_size_known && failed > 0 && failed * 2 >= self.count_voters()
+    }
+
+    /// Without a member list, all examined members count.
+    pub(crate) fn count_voters(&self) -> usize {
         let voters = self.listed_members().iter().filter(|listed| !listed.is_learner).count();
-        let voters = if voters == 0 { self.members.len() } else { voters };
-        (failed > 0 && failed * 2 >= voters).then_some(false)
+        if voters == 0 { self.members.len() } else { voters }
     }
 
     /// Whether every member serves, so that one at a time can pause.

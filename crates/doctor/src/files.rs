@@ -1,5 +1,6 @@
 //! The owner, mode and locks of a member's files, and the space on their disk.
 
+mod descriptors;
 mod locks;
 mod owner;
 mod space;
@@ -9,7 +10,6 @@ pub(crate) use owner::OwnerFix;
 use crate::{
     facts::{MemberFacts, Observations},
     finding::Finding,
-    live::LiveFacts,
     local::LocalMember,
 };
 use serde::{Deserialize, Serialize};
@@ -25,6 +25,8 @@ pub(crate) struct FileFacts {
     holders: Vec<locks::Holder>,
     owner: Option<owner::OwnerFacts>,
     disks: Vec<space::Disk>,
+    /// The number of its open files and their limit, if they are exhausted.
+    descriptors: Option<(usize, usize)>,
 }
 
 impl FileFacts {
@@ -55,12 +57,14 @@ pub(crate) fn read(member: &mut MemberFacts) {
     let Some(layout) = Layout::of(local) else { return };
     let mut facts = FileFacts { is_in_use: member.state().is_some(), ..FileFacts::default() };
     if !facts.is_in_use {
-        let has_failed = member.live.as_ref().is_some_and(LiveFacts::has_failed);
+        let has_failed = member.has_failed();
         (facts.is_in_use, facts.holders) = locks::read(&layout, has_failed, &mut member.unchecked);
     }
     let user = local.owner.as_deref();
     if !facts.is_in_use {
         facts.owner = owner::read(&layout, user, &mut member.unchecked);
+    } else if member.has_failed() {
+        facts.descriptors = descriptors::read(&layout);
     }
     facts.disks = space::read(&layout, user, facts.is_in_use);
     member.files = facts;
@@ -71,6 +75,7 @@ pub(crate) fn diagnose(seen: &Observations, findings: &mut Vec<Finding>) {
         findings.extend(member.files.disks.iter().filter_map(|disk| disk.report(member)));
         findings.extend(member.files.owner.iter().map(|owner| owner.report(seen, member)));
         findings.extend(locks::report(member, &member.files.holders));
+        findings.extend(member.files.descriptors.map(|it| descriptors::report(member, it)));
     }
 }
 

@@ -16,10 +16,18 @@ pub enum Cause {
     DiskFull,
     /// The file system of the data is mounted read-only.
     DiskReadOnly,
+    /// The disk or its file system returns errors.
+    DiskError,
     /// etcd's user cannot use its files.
     WrongOwner,
     /// Another process has locked the data.
     DataLocked,
+    /// systemd or the container runtime cannot start etcd.
+    ServiceFailed,
+    /// etcd rejects a flag, a variable or its config file.
+    InvalidSettings,
+    /// A file that etcd needs does not exist.
+    FileMissing,
     /// A certificate has expired or is not yet valid.
     CertificateExpired,
     /// A certificate is unreadable, or does not match its key, CA or address.
@@ -28,6 +36,18 @@ pub enum Cause {
     PeerAddressChanged,
     /// Another process listens on a port of the member.
     PortInUse,
+    /// etcd was killed for lack of memory, or could not allocate it.
+    OutOfMemory,
+    /// etcd has reached its limit of connections or open files.
+    ConnectionsExhausted,
+    /// One member uses TLS for its peers, and another does not.
+    PeerSchemeMismatch,
+    /// A host name does not resolve.
+    NameLookupFailed,
+    /// A new member cannot join the cluster.
+    JoinFailed,
+    /// Members run versions of etcd that do not work together.
+    VersionMismatch,
     /// A later version of etcd wrote the data.
     DataTooNew,
     /// The data has v2 keys, with which etcd 3.6 does not start.
@@ -52,6 +72,8 @@ pub enum Cause {
     MemberNeverStarted,
     /// The cluster has no leader.
     NoQuorum,
+    /// A member that does not serve cannot connect to a peer.
+    PeerUnreachable,
     /// A member does not serve, and no more specific cause was found.
     MemberDown,
     /// An endpoint is not in the member list.
@@ -66,6 +88,12 @@ pub enum Cause {
     QuotaNearlyReached,
     /// The file system of the data is nearly full.
     DiskNearlyFull,
+    /// etcd was recently killed for lack of memory, and has been restarted.
+    RecentOomKill,
+    /// etcd is close to its limit of open files.
+    FileLimitNearlyReached,
+    /// etcd keeps rejecting the TLS connections of a client.
+    ClientsRejected,
     /// A certificate expires soon.
     CertificateExpiresSoon,
     /// etcd runs, but its data would keep the next release from starting.
@@ -74,6 +102,10 @@ pub enum Cause {
     SlowDisk,
     /// The leader sends heartbeats late.
     SlowHeartbeats,
+    /// The members' clocks differ.
+    ClockDrift,
+    /// The database grows, because its history is never discarded.
+    NeverCompacted,
     /// Much of the database file is free space.
     Fragmented,
     /// The repository has no recent usable backup.

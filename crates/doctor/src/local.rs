@@ -47,6 +47,12 @@ pub(crate) struct LocalMember {
     pub(crate) tls_files: BTreeMap<String, PathBuf>,
     /// Those of [`URL_FLAGS`] that are set on its host.
     pub(crate) url_settings: BTreeMap<String, UrlSetting>,
+    /// The names and peer URLs of `--initial-cluster`, which may be long out of date.
+    pub(crate) initial_cluster: Vec<(String, String)>,
+    /// The file of `--log-outputs`.
+    pub(crate) log_file: Option<PathBuf>,
+    /// Why its manifest or config file cannot be read. Nothing else is then known.
+    pub(crate) settings_error: Option<String>,
     /// What was found on its host, but not examined.
     pub(crate) unchecked: Vec<String>,
 }
@@ -85,7 +91,19 @@ impl LocalMember {
     pub(crate) async fn discover() -> Vec<Self> {
         let report = visit_this_host().await;
         let mut found = Self::list(&report).into_iter();
-        let Some((mut main, main_peers)) = found.next() else { return Vec::new() };
+        let mut unreadable = report.findings.iter().filter_map(|finding| match finding {
+            Finding::Unreadable { why, .. } => Some(why.clone()),
+            _ => None,
+        });
+        let Some((mut main, main_peers)) = found.next() else {
+            return Vec::from_iter(unreadable.next().map(|why| Self {
+                name: Some("etcd".to_owned()),
+                // The usual unit, whose log may say more.
+                service: Some(Service::Systemd("etcd".to_owned())),
+                settings_error: Some(why),
+                ..Self::default()
+            }));
+        };
         let mut members = Vec::new();
         for (other, peers) in found {
             let lists =
@@ -98,10 +116,7 @@ impl LocalMember {
                     .push(format!("another etcd on its host: run `lifeboat doctor {dir}`"));
             }
         }
-        main.unchecked.extend(report.findings.iter().filter_map(|finding| match finding {
-            Finding::Unreadable { why, .. } => Some(why.clone()),
-            _ => None,
-        }));
+        main.unchecked.extend(unreadable);
         members.insert(0, main);
         members
     }
@@ -172,11 +187,14 @@ impl LocalMember {
             };
             Some((flag.to_owned(), UrlSetting { urls, place }))
         };
+        let mut outputs = config.get("log-outputs").unwrap_or_default().split(',');
         Self {
             name: Some(config.name().to_owned()).filter(|name| !name.is_empty()),
             client_urls: config.client_urls(),
             peer_urls: config.peer_urls(),
             url_settings: URL_FLAGS.into_iter().filter_map(read).collect(),
+            initial_cluster: config.initial_cluster(),
+            log_file: outputs.find(|it| it.starts_with('/')).map(PathBuf::from),
             ..Self::default()
         }
     }
@@ -234,6 +252,9 @@ impl LocalMember {
             client_tls: pick(self.client_tls, other.client_tls),
             tls_files: pick(self.tls_files, other.tls_files),
             url_settings: pick(self.url_settings, other.url_settings),
+            initial_cluster: pick(self.initial_cluster, other.initial_cluster),
+            log_file: self.log_file.or(other.log_file),
+            settings_error: self.settings_error,
             unchecked: self.unchecked,
         }
     }

@@ -13,7 +13,7 @@ use std::{
 };
 
 /// The limit for a tool or a name server.
-const LIMIT: Duration = Duration::from_millis(1500);
+pub(crate) const LIMIT: Duration = Duration::from_millis(1500);
 
 /// A process. Its command line is never read, because it may hold secrets.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -6,7 +6,7 @@ use crate::{
     files::{self, OwnerFix},
     live::{self, Watch},
     local::LocalMember,
-    logs, objects,
+    logs, objects, process,
 };
 use etcd_live::{ConnectOptions, Connection, Connector, Credentials, Endpoint, one_line};
 use etcd_schema::MemberId;
@@ -162,13 +162,16 @@ pub(crate) async fn read_host_facts(
 ) {
     let mut with_certificates = member.clone();
     with_certificates.unchecked.clear();
-    let (certificates, files) = tokio::join!(
+    let mut with_log = with_certificates.clone();
+    let (certificates, files, log) = tokio::join!(
         timeout_at(deadline, certificates::read(&mut with_certificates, connector)),
-        timeout_at(
-            deadline,
-            in_thread(member, &[files::read, data::read, logs::read, address::read])
-        ),
+        timeout_at(deadline, in_thread(member, &[files::read, data::read, address::read])),
+        // One tool that hangs must not cost the whole log.
+        timeout_at(deadline + process::LIMIT, in_thread(&mut with_log, &[logs::read])),
     );
+    member.log = with_log.log;
+    member.unchecked.append(&mut with_log.unchecked);
+    member.unchecked.extend(log.is_err().then(|| "its log: no response in time".to_owned()));
     match files {
         Err(_) => member.unchecked.push("its files: the disk did not respond in time".to_owned()),
         Ok(()) if member.state().is_some() => {}

@@ -60,6 +60,21 @@ fn a_backup_is_the_cure_for_quorum_loss_only_without_a_survivor() {
 }
 
 #[test]
+fn members_that_cannot_be_reached_from_here_are_no_reason_to_rebuild() {
+    for (fault, has_quorum) in [(Silent, None), (Refused, Some(false))] {
+        let mut seen = Observations { cluster_file: None, ..Observations::healthy(3) };
+        seen.fail(0, Stalled);
+        for index in [1, 2] {
+            seen.fail(index, fault);
+            seen.members[index].local = None;
+        }
+        let diagnosis = seen.assert_findings("no_quorum, member_down m2, member_down m3", &[]);
+        diagnosis.assert_mentions(&["may still serve"]);
+        assert_eq!((diagnosis.has_quorum, diagnosis.unchecked.len()), (has_quorum, 2));
+    }
+}
+
+#[test]
 fn a_member_that_was_not_queried_is_judged_by_the_links_of_its_peers() {
     for (links, findings, commands, unchecked) in [
         (Some(vec![]), "member_down m3", &[REPLACE_M3][..], 0),

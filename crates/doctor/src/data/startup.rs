@@ -7,6 +7,7 @@ use crate::{
     facts::{MemberFacts, Observations},
     finding::{Cause, Finding, Step},
     live::ListedMember,
+    logs::join_cluster,
 };
 use etcd_schema::ClusterId;
 use hosts::quote;
@@ -127,7 +128,7 @@ fn check_empty(seen: &Observations, member: &MemberFacts, earlier: &[Finding]) -
         let outline = member.data.outline();
         let is_waiting = member.data.wal().is_some_and(|wal| wal.last_index > 0)
             || outline.is_some_and(|outline| !outline.has_database);
-        if is_waiting || !is_unexplained {
+        if is_waiting || !is_unexplained || member.log.is_start_rejected() {
             return None;
         }
         cure.push(Step::manual("if it is new and has never held data, only start it"));
@@ -174,6 +175,19 @@ fn check_cluster(seen: &Observations, member: &MemberFacts) -> Option<Fault> {
                 format!("{} has cluster ID {own}, and the others {theirs}", directory(member)),
                 "with such data, etcd logs `cluster ID mismatch`".to_owned(),
             ]);
+    let is_added = find_listed(seen, member).is_some_and(|listed| listed.name.is_empty());
+    if is_added && member.data.is_empty() && seen.has_quorum() == Some(true) {
+        let predicate = "was added, but has tried to found a new cluster";
+        let clear = Step::manual(format!(
+            "move away the contents of {}, which has no keys",
+            directory(member)
+        ));
+        let failed =
+            Finding::about(member, Cause::JoinFailed, predicate).evidence(finding.evidence);
+        return Some(Fault::Curable(
+            failed.cure([member.stop(), clear]).cure(join_cluster(seen, member)),
+        ));
+    }
     if revision(member) <= others.filter_map(revision).max() {
         return Some(Fault::DataLost(finding));
     }

@@ -39,7 +39,7 @@ fn with_data(
     seen.members.last_mut().unwrap().data = DataFacts {
         contents: Contents::Data(outline.into()),
         members: (1..=size).map(listed).collect(),
-        damage: None,
+        ..DataFacts::default()
     };
     seen
 }

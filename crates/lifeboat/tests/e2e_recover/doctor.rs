@@ -55,7 +55,15 @@ fn doctor_explains_a_failed_unit_on_its_host_and_over_ssh() {
     listen("https://0.0.0.0:22");
     assert!(diagnose(on_host, "port_in_use").to_string().contains("(sshd)"));
 
-    host.ssh("cp /settings /etc/default/etcd && systemctl start etcd");
+    host.ssh("(cat /settings; echo ETCD_HEARTBEAT_INTERVAL=40000) >/etc/default/etcd");
+    host.try_ssh("systemctl start etcd");
+    let finding = diagnose(on_host, "invalid_settings").to_string();
+    assert!(finding.contains("--heartbeat-interval[40000ms]"), "{finding}");
+    // The other members are found in the raft files, as the database of 3.5 has no client URLs.
+    let has_quorum = || (on_host().json()["has_quorum"] == true).then_some(());
+    until("the quorum of the others", has_quorum, || on_host().to_string());
+
+    host.ssh("cp /settings /etc/default/etcd; systemctl reset-failed etcd; systemctl restart etcd");
     scene.cluster.wait_until_healthy();
     // Only a leader that has seen the later entries acknowledged makes the old copy fail.
     let fails = || {

@@ -1,0 +1,190 @@
+//! Turns exits and repeated warnings into findings, and quotes them as evidence.
+
+use super::{
+    Warning, has_any,
+    messages::{ABOUT_PEER, LASTING_WARNINGS, MEMORY_CURE, Message, PEER_WARNINGS, SYMPTOMS},
+};
+use crate::{
+    diagnosis::is_explained,
+    facts::{MemberFacts, Observations},
+    finding::{Cause, Finding, Step},
+    live::FaultKind,
+};
+use hosts::{quote, spec::Service};
+use std::path::Path;
+
+pub(crate) fn diagnose(seen: &Observations, findings: &mut Vec<Finding>) {
+    // One faulty member makes all others log errors.
+    let has_cause = findings.iter().any(|it| it.cause < Cause::DatabaseFull);
+    for member in &seen.members {
+        let log = &member.log;
+        if !is_explained(findings, member) {
+            let is_running = !log.has_exited() && member.fault() != Some(FaultKind::Refused);
+            let reads_warnings = !has_cause && (is_running || log.exit_has(SYMPTOMS));
+            let peers = report_peers(seen, member).filter(|_| reads_warnings);
+            findings.extend(peers.or_else(|| report_exit(seen, member)));
+        }
+        if is_explained(findings, member) {
+            continue;
+        }
+        if let Some(kill) = &log.oom_kill {
+            let predicate = "was killed for lack of memory in the last hour";
+            let finding = Finding::about(member, Cause::RecentOomKill, predicate);
+            findings.push(finding.evidence([kill.clone()]).cure([Step::manual(MEMORY_CURE)]));
+        }
+        for message in LASTING_WARNINGS {
+            let is_wanted = |it: &&Warning| {
+                it.is_sustained
+                    && has_any(&it.text, message.parts)
+                    && !(message.cause == Cause::ClientsRejected && has_any(&it.text, ABOUT_PEER))
+            };
+            let warning = log.warnings.iter().find(is_wanted);
+            findings.extend(warning.map(|it| report(member, message).evidence([describe(it)])));
+        }
+    }
+}
+
+/// A finding with the cure of the table, if that has one.
+fn report(member: &MemberFacts, message: &Message) -> Finding {
+    let cure =
+        (!message.cure.is_empty()).then(|| message.cure.replace("SETTINGS", &settings(member)));
+    Finding::about(member, message.cause, message.predicate).cure(cure.map(Step::manual))
+}
+
+/// Where the member's settings are.
+fn settings(member: &MemberFacts) -> String {
+    let Some(local) = &member.local else { return "its settings".to_owned() };
+    let file = local.url_settings.values().find_map(|it| Some(it.place.split_once(" in ")?.1));
+    match (&local.service, file.filter(|file| file.starts_with('/'))) {
+        (Some(Service::StaticPod(manifest)), _) => format!("the manifest {}", manifest.display()),
+        (Some(Service::Systemd(unit)), file) => {
+            let file = file.unwrap_or("its config file");
+            format!("{file} or its unit (`systemctl cat {}`)", quote(unit))
+        }
+        _ => "its flags, variables or config file".to_owned(),
+    }
+}
+
+fn report_exit(seen: &Observations, member: &MemberFacts) -> Option<Finding> {
+    let local = member.local.as_ref()?;
+    let Some(message) = member.log.known_exit() else {
+        if let Some(error) = &local.settings_error {
+            let finding = Finding::about(member, Cause::InvalidSettings, "has unreadable settings");
+            let step = Step::manual("correct that file, and start etcd");
+            return Some(finding.evidence([error.clone()]).cure([step]));
+        }
+        let step =
+            Step::manual("doctor knows no cure for this exit; address the quoted message first");
+        let finding =
+            Finding::about(member, Cause::MemberDown, "has exited").cure([step, member.start()]);
+        return member.log.has_exited().then_some(finding);
+    };
+    let finding = report(member, message);
+    Some(match message.cause {
+        Cause::JoinFailed
+            if seen.has_quorum() == Some(true)
+                && member.log.exit_has(&["peerURLs", "peer urls"]) =>
+        {
+            Finding { cure: join_cluster(seen, member), ..finding }
+        }
+        Cause::DataDamaged if seen.has_quorum() != Some(true) => {
+            let show = |path: &Path| quote(&path.to_string_lossy());
+            let wal = local.wal_dir.as_deref().map(|dir| format!(" --wal-dir {}", show(dir)));
+            let data = local.data_dir.as_deref().map_or("DIR".to_owned(), show);
+            let repair = format!("lifeboat repair {data}{}", wal.unwrap_or_default());
+            let repair = Step::run("repair its data", repair).on(member);
+            finding.cure([member.stop(), repair, member.start()])
+        }
+        _ if message.cure.is_empty() => finding.cure(seen.replace_member(member)),
+        _ => finding.cure([member.start()]),
+    })
+}
+
+/// The steps with which a member without data joins the cluster that serves.
+pub(crate) fn join_cluster(seen: &Observations, member: &MemberFacts) -> Vec<Step> {
+    let own_urls = member.local.iter().flat_map(|local| &local.peer_urls);
+    let own_urls: Vec<_> = own_urls.map(String::as_str).collect();
+    let (mut pairs, mut steps) = (Vec::<String>::new(), Vec::new());
+    for listed in seen.listed_members() {
+        let name = if listed.name.is_empty() { "NAME" } else { listed.name.as_str() };
+        let name = if member.is(listed) { member.name.as_str() } else { name };
+        pairs.extend(listed.peer_urls.iter().map(|url| format!("{name}={url}")));
+    }
+    if !seen.listed_members().iter().any(|listed| member.is(listed))
+        && let Some((server, _)) = seen.serving().next()
+    {
+        let (name, urls) = (quote(&member.name), quote(&own_urls.join(",")));
+        let add = format!("{} member add {name} --peer-urls={urls}", seen.etcdctl(server));
+        let text =
+            "the member list lacks its peer URL; remove any entry with a wrong URL, and add it";
+        steps.push(Step::run(text, add).on(server));
+        pairs.extend(own_urls.iter().map(|url| format!("{}={url}", member.name)));
+    }
+    let (place, pairs) = (settings(member), pairs.join(","));
+    let set =
+        format!("in {place}, set --initial-cluster={pairs} and --initial-cluster-state=existing");
+    steps.extend([Step::manual(set), member.start()]);
+    steps
+}
+
+/// A warning about peers counts only while a member fails, because any restart causes some.
+fn report_peers(seen: &Observations, member: &MemberFacts) -> Option<Finding> {
+    let is_peer_missing = seen.listed_members().iter().any(|listed| {
+        seen.is_linked(listed.id) != Some(true)
+            && !seen.members.iter().any(|it| it.is(listed) && !it.has_failed())
+    });
+    let has_failed = member.has_failed();
+    if !has_failed && !is_peer_missing || seen.listed_members().len() == 1 {
+        return None;
+    }
+    // Older releases do not log on which port they rejected a connection.
+    let is_about_peer = |text: &str| {
+        has_any(text, ABOUT_PEER)
+            || has_failed && text.contains("rejected connection") && !text.contains("on client")
+    };
+    let warnings = member.log.warnings.iter().filter(|it| it.is_ongoing && is_about_peer(&it.text));
+    let (message, warning) = PEER_WARNINGS.iter().find_map(|message| {
+        Some((message, warnings.clone().find(|it| has_any(&it.text, message.parts))?))
+    })?;
+    let urls = seen.listed_members().iter().flat_map(|it| it.peer_urls.iter().map(String::as_str));
+    let urls = urls.collect::<Vec<_>>().join(", ");
+    let list = (!urls.is_empty()).then(|| format!("the member list has the peer URLs {urls}"));
+    let finding = report(member, message).evidence([describe(warning)]).evidence(list);
+    match message.cause {
+        // The peer's own finding says that it is down.
+        Cause::PeerUnreachable if !has_failed => None,
+        Cause::OtherCluster if has_failed && seen.has_quorum() == Some(true) => {
+            Some(Finding { cure: seen.replace_member(member), ..finding })
+        }
+        _ => Some(finding.cure(member.log.has_exited().then(|| member.start()))),
+    }
+}
+
+fn describe(warning: &Warning) -> String {
+    format!("recent warning ({}x): `{}`", warning.count, warning.text)
+}
+
+/// Quotes each member's log in its first fault. Runs after all other rules.
+pub(crate) fn add_evidence(seen: &Observations, findings: &mut [Finding]) {
+    for member in seen.members.iter().filter(|it| it.log.is_read && !it.is_serving()) {
+        let own = findings
+            .iter()
+            .position(|it| it.is_fault() && it.member.as_ref() == Some(&member.name));
+        let at = own.or_else(|| findings.iter().position(|it| it.cause == Cause::NoQuorum));
+        let Some(finding) = at.map(|at| &mut findings[at]) else { continue };
+        let (log, name) = (&member.log, &member.name);
+        let which = if log.is_exit_current { "its last start" } else { "an earlier start" };
+        let mut lines: Vec<_> =
+            log.exit.iter().map(|it| format!("{which} ended with `{it}`")).collect();
+        if matches!(finding.cause, Cause::MemberDown | Cause::NoQuorum)
+            && log.known_exit().is_none()
+        {
+            lines.push("no known cause in its settings, files, data, certificates or log, as far as they were checked".to_owned());
+        }
+        if matches!(finding.cause, Cause::MemberDown | Cause::NoQuorum | Cause::JoinFailed) {
+            lines.extend(log.warnings.iter().take(3).map(describe));
+        }
+        let prefix = if own.is_some() { String::new() } else { format!("{name}: ") };
+        finding.evidence.extend(lines.iter().map(|line| format!("{prefix}{line}")));
+    }
+}
