@@ -31,6 +31,12 @@ pub enum MaintenanceError {
         humanize_bytes(*.quota)
     )]
     StillFull { member: String, bytes: u64, quota: u64 },
+    #[error(
+        "a compaction cannot end the NOSPACE alarm: the current keys alone take {} of the {} quota of member {member}",
+        humanize_bytes(*.live),
+        humanize_bytes(*.quota)
+    )]
+    TooManyKeys { member: String, live: u64, quota: u64 },
 }
 
 impl Explain for MaintenanceError {
@@ -53,14 +59,11 @@ impl Explain for MaintenanceError {
                 "if no member is being defragmented, run `etcdctl lease revoke 6c696665626f6174`"
             ),
             Self::SendingSnapshot { .. } => advise!("try again when the backup has finished"),
-            Self::DiskSpace { .. } => advise!(
-                "free disk space on that member's host",
-                "if most of the database is history, run `etcdctl compact REVISION` and `etcdctl defrag`, which then needs less"
-            ),
+            Self::DiskSpace { .. } => advise!("free disk space on that member's host"),
             Self::Failed { .. } => advise!(
                 "check that member's log before you try again; with authentication enabled, use a user with the root role"
             ),
-            Self::StillFull { .. } => advise!(
+            Self::StillFull { .. } | Self::TooManyKeys { .. } => advise!(
                 "delete keys and try again",
                 "restart each member with a higher `--quota-backend-bytes` and try again"
             ),

@@ -1,7 +1,7 @@
 //! The requests to one member. They run near it, where its disk is visible.
 
 use crate::lock;
-use etcd_live::{AlarmKind, Connection, LiveError, Metrics, Refusal, one_line};
+use etcd_live::{AlarmKind, Connection, KeyRange, LiveError, Metrics, Refusal, one_line};
 use etcd_schema::{ClusterId, MemberId};
 use serde::{Deserialize, Serialize};
 use std::path::Path;
@@ -13,6 +13,8 @@ use units::Revision;
 pub enum Operation {
     /// Checks the member's health and reads its sizes. Changes no data.
     Inspect,
+    /// Reads all current keys and values, and adds up their sizes.
+    Measure,
     /// Discards the cluster's history before a revision, and waits for this member to finish.
     Compact(Revision),
     /// Rewrites the member's database. This can take minutes.
@@ -32,6 +34,8 @@ pub struct Reply {
     pub(crate) state: Option<MemberState>,
     /// Whether [`Operation::Lock`] took the lock.
     pub(crate) has_lock: bool,
+    /// The result of [`Operation::Measure`].
+    pub(crate) live_bytes: u64,
 }
 
 /// A member that serves linearizable reads, or a learner.
@@ -59,13 +63,17 @@ pub async fn perform(
     data_dir: Option<&Path>,
     operation: &Operation,
 ) -> Result<Reply, String> {
-    let mut has_lock = false;
+    let (mut has_lock, mut live_bytes) = (false, 0);
     let result = match operation {
         Operation::Inspect => {
             let disk_free_bytes = data_dir.map(read_free_disk_space).transpose()?;
             let state = inspect(connection).await;
             state.map(|state| Some(MemberState { disk_free_bytes, ..state }))
         }
+        Operation::Measure => measure(connection).await.map(|bytes| {
+            live_bytes = bytes;
+            None
+        }),
         Operation::Compact(revision) => match connection.compact(*revision).await {
             // etcd returns this only after the member has finished its pending compactions.
             Err(error) if error.refusal() == Some(&Refusal::Compacted) => Ok(None),
@@ -79,7 +87,7 @@ pub async fn perform(
         }),
         Operation::Unlock(ttl) => lock::release(connection, *ttl).await.map(|()| None),
     };
-    result.map(|state| Reply { state, has_lock }).map_err(|error| one_line(&error))
+    result.map(|state| Reply { state, has_lock, live_bytes }).map_err(|error| one_line(&error))
 }
 
 async fn inspect(connection: &Connection) -> Result<MemberState, LiveError> {
@@ -108,6 +116,17 @@ async fn inspect(connection: &Connection) -> Result<MemberState, LiveError> {
         quota_bytes,
         disk_free_bytes: None,
     })
+}
+
+async fn measure(connection: &Connection) -> Result<u64, LiveError> {
+    // The database stores each with at least a revision, an element header and some fields.
+    const OVERHEAD_BYTES: usize = 40;
+    let (mut pages, mut bytes) = (connection.read_range(KeyRange::prefix(b"")), 0);
+    while let Some(page) = pages.next().await? {
+        bytes +=
+            page.iter().map(|it| it.key.len() + it.value.len() + OVERHEAD_BYTES).sum::<usize>();
+    }
+    Ok(bytes as u64)
 }
 
 fn is_sending_snapshot(metrics: &Metrics) -> bool {

@@ -32,7 +32,7 @@ pub struct Task {
     pub disarm_no_space: bool,
 }
 
-/// Runs a task under the defragmentation lock, and stops at the first failure.
+/// Runs a task under the defragmentation lock, and stops at the first failure. Call [`check`] first.
 ///
 /// `ask` must [`perform`](crate::perform) an operation on the member with that index in
 /// [`Task::members`]. The future is `Send` if the arguments and their futures are.
@@ -44,7 +44,6 @@ pub async fn run<F: Future<Output = Result<Reply, String>>>(
     let cluster = Cluster { task, ask: &ask };
     let states = cluster.check().await?;
     let _host_lock = lock::lock_host(states[0].cluster)?;
-    check_disks(task, &states)?;
     // A full cluster grants no lease to anybody, and the request would raise the alarm.
     let rejects_leases = |it: &MemberState| {
         it.has_no_space_alarm || it.quota_bytes.is_some_and(|quota| it.file_bytes >= quota)
@@ -67,21 +66,37 @@ pub async fn run<F: Future<Output = Result<Reply, String>>>(
     result
 }
 
-/// Checks what [`run`] checks before its first change, except for the lease. Changes nothing.
+/// Checks that [`run`] can complete, except for the lease. Changes nothing.
+///
+/// If the task depends on what its compaction frees, this reads all current keys once.
 pub async fn check<F: Future<Output = Result<Reply, String>>>(
     task: &Task,
     ask: impl Fn(usize, Operation) -> F,
 ) -> Result<(), MaintenanceError> {
-    let states = Cluster { task, ask }.check().await?;
+    let cluster = Cluster { task, ask };
+    let mut states = cluster.check().await?;
     lock::lock_host(states[0].cluster)?;
-    check_disks(task, &states)
-}
-
-/// How much a compaction frees is known only afterwards, so it is assumed to free nothing.
-fn check_disks(task: &Task, states: &[MemberState]) -> Result<(), MaintenanceError> {
-    for (member, state) in task.members.iter().zip(states) {
-        if is_due(task, state) || task.compact_to.is_some() && !state.is_learner {
-            check_disk(member, state, &mut |_: Event| {})?;
+    let compacts = |state: &MemberState| task.compact_to.is_some() && !state.is_learner;
+    let must_shrink =
+        |it: &MemberState| task.disarm_no_space && it.has_no_space_alarm && is_full(it);
+    let lacks_space = |it: &MemberState| check_disk("", it, &mut |_| {}).is_err();
+    let mut live = 0;
+    if let Some(at) =
+        states.iter().position(|it| compacts(it) && (must_shrink(it) || lacks_space(it)))
+    {
+        live = cluster.change(at, "read the keys of", Operation::Measure).await?.live_bytes;
+        // A compaction leaves pages about half full.
+        states.iter_mut().for_each(|it| it.used_bytes = it.used_bytes.min(2 * live));
+    }
+    for (member, state) in task.members.iter().zip(&states) {
+        if let Some(quota) = state.quota_bytes
+            && must_shrink(state)
+            && is_full(&MemberState { file_bytes: live, ..state.clone() })
+        {
+            return Err(MaintenanceError::TooManyKeys { member: member.clone(), live, quota });
+        }
+        if is_due(task, state) || compacts(state) {
+            check_disk(member, state, &mut |_| {})?;
         }
     }
     Ok(())

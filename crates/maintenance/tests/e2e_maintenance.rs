@@ -3,8 +3,8 @@
 
 use etcd_live::{ConnectOptions, Connection, Connector, Transaction};
 use maintenance::{
-    Event, LOCK_ID, MaintenanceError, Operation, Report, Task, check, lock_for_daemon, perform,
-    run, ttl_of_this_host,
+    Event, LOCK_ID, MaintenanceError, Operation, Reply, Report, Task, check, lock_for_daemon,
+    perform, run, ttl_of_this_host,
 };
 use serde_json::{Value, json};
 use std::{cell::RefCell, time::Duration};
@@ -65,24 +65,38 @@ impl Scene {
         }
     }
 
-    /// Runs a task through JSON, as over SSH. `edit` can change what a member reports.
+    /// Performs an operation through JSON, as over SSH. `edit` can change what a member reports.
+    async fn ask(
+        &self,
+        at: usize,
+        operation: Operation,
+        edit: impl Fn(usize, &mut Value),
+    ) -> Result<Reply, String> {
+        let operation = serde_json::from_value(json!(operation)).unwrap();
+        let data_dir = self.cluster.members()[at].data_dir();
+        let mut reply = json!(perform(&self.members[at], Some(data_dir), &operation).await?);
+        match operation {
+            Operation::Inspect => edit(at, &mut reply["state"]),
+            Operation::Measure | Operation::Lock(_) | Operation::Unlock(_) => {}
+            change => self.changes.borrow_mut().push((at, change)),
+        }
+        Ok(serde_json::from_value(reply).unwrap())
+    }
+
+    async fn check(
+        &self,
+        task: &Task,
+        edit: impl Fn(usize, &mut Value),
+    ) -> Result<(), MaintenanceError> {
+        check(task, |at, operation| self.ask(at, operation, &edit)).await
+    }
+
     async fn run(
         &self,
         task: &Task,
         edit: impl Fn(usize, &mut Value),
     ) -> Result<Report, MaintenanceError> {
-        let edit = &edit;
-        let ask = |at: usize, operation: Operation| async move {
-            let operation = serde_json::from_value(json!(operation)).unwrap();
-            let data_dir = self.cluster.members()[at].data_dir();
-            let mut reply = json!(perform(&self.members[at], Some(data_dir), &operation).await?);
-            match operation {
-                Operation::Inspect => edit(at, &mut reply["state"]),
-                Operation::Lock(_) | Operation::Unlock(_) => {}
-                change => self.changes.borrow_mut().push((at, change)),
-            }
-            Ok(serde_json::from_value(reply).unwrap())
-        };
+        let ask = |at, operation| self.ask(at, operation, &edit);
         let on_event = |event| {
             if matches!(event, Event::WaitingForSnapshot { .. }) {
                 self.is_waiting.notify_one();
@@ -107,12 +121,17 @@ fn a_full_cluster_accepts_writes_again_once_keys_are_deleted() {
             assert_eq!(state["quota_bytes"], QUOTA);
             state["quota_bytes"] = json!(QUOTA / 8);
         };
+        let error = scene.check(&scene.task().await, lower_quota).await.unwrap_err();
+        assert!(matches!(error, MaintenanceError::TooManyKeys { .. }), "{error}");
         let error = scene.run(&scene.task().await, lower_quota).await.unwrap_err();
         assert!(matches!(error, MaintenanceError::StillFull { .. }), "{error}");
         assert!(!scene.members[0].alarms().await.unwrap().is_empty());
 
         scene.cluster.etcdctl(["del", "--prefix", "k"]);
         let task = scene.task().await;
+        // The disk has no room for a copy of the history, but that is not copied.
+        let small_disk = |_, state: &mut Value| state["disk_free_bytes"] = json!(100_100_000);
+        scene.check(&task, small_disk).await.unwrap();
         // The threshold alone selects the members, so their used size must be up to date.
         let report = scene.run(&Task { disarm_no_space: false, ..task.clone() }, |_, _| {}).await;
         for member in report.unwrap().members {
@@ -162,11 +181,7 @@ fn the_leader_is_last_and_a_snapshot_is_waited_for() {
             waiting.await.unwrap();
             assert!(scene.take_defragmented().is_empty());
             lock_for_daemon(&scene.members[0]).await.unwrap_err();
-            let members = &scene.members;
-            let ask = |at: usize, operation: Operation| async move {
-                perform(&members[at], None, &operation).await
-            };
-            let second = check(&task, ask).await;
+            let second = scene.check(&task, |_, _| {}).await;
             assert!(matches!(second, Err(MaintenanceError::Locked)), "{second:?}");
             drop(streams);
         };
@@ -209,9 +224,12 @@ fn an_unsafe_run_is_refused() {
         }
         assert_eq!(scene.changes.take(), []);
 
-        let error = scene.run(&task, |_, state| state["disk_free_bytes"] = json!(1000)).await;
+        let full_disk = |_, state: &mut Value| state["disk_free_bytes"] = json!(1000);
+        let error = scene.check(&task, full_disk).await;
         assert!(matches!(error, Err(MaintenanceError::DiskSpace { free: 1000, .. })), "{error:?}");
-        assert_eq!(scene.changes.take(), []);
+        let error = scene.run(&task, full_disk).await;
+        assert!(matches!(error, Err(MaintenanceError::DiskSpace { free: 1000, .. })), "{error:?}");
+        assert!(scene.take_defragmented().is_empty());
 
         scene.cluster.kill(2);
         let error = scene.run(&task, |_, _| {}).await;

@@ -49,20 +49,22 @@ fn a_full_database_is_backed_up_compacted_and_defragmented() {
 fn nothing_is_fixed_if_the_backup_fails_and_live_keys_need_a_larger_quota() {
     let mut scene = Scene::start(Etcd::V3_7, 1, &[QUOTA]);
     fill(&scene, |number| format!("key{number}"));
+    let fix = format!("lifeboat doctor {} --command-timeout 120s --fix --yes", scene.endpoints());
     scene.stop(0);
     scene.members[0].flags.push("--quota-backend-bytes=1000000".to_owned());
     scene.launch(0);
-    let fix = format!("lifeboat doctor {} --command-timeout 120s --fix --yes", scene.endpoints());
-    let failed = scene.shell(&format!("{fix} --cluster c --repo ./c.yaml/repo"));
-    assert_ne!(failed.stderr_has(&["nothing was changed", "--no-backup"]).code, Some(0));
-    scene.client().etcdctl(["get", "probe", "--rev=2"]);
-
     let run = scene.shell(&format!("{fix} -w json"));
-    let run = run.stderr_has(&["no repository is configured", "--quota-backend-bytes"]);
+    let run = run.stderr_has(&["the current keys alone", "--quota-backend-bytes"]);
     assert_ne!(run.code, Some(0));
     let outcome = run.json()["fix"].clone();
     assert!(outcome["applied"] == false && outcome["error"].is_string(), "{outcome}");
+
+    scene.client().etcdctl(["del", "--prefix", "key"]);
+    let failed = scene.shell(&format!("{fix} --cluster c --repo ./c.yaml/repo"));
+    assert_ne!(failed.stderr_has(&["nothing was changed", "--no-backup"]).code, Some(0));
+    scene.client().etcdctl(["get", "probe", "--rev=2"]);
     assert!(scene.client().etcdctl(["alarm", "list"]).stdout.contains("NOSPACE"));
+    scene.shell(&fix).ok().stderr_has(&["no repository is configured"]);
 }
 
 #[test]
