@@ -88,6 +88,13 @@ fn a_mass_deletion_is_reported_and_browsing_leaves_nothing_behind() {
     site.run("backup").ok();
     site.capture(|| drop(cluster.etcdctl(["del", "--prefix", "/app/"])));
     drop(cluster);
+    let listed = site.run("inspect deleted --identity key -w json").ok().stdout;
+    let listed: Value = serde_json::from_str(listed.lines().next().unwrap()).unwrap();
+    // The flags of the source follow the point.
+    let words: Vec<_> = listed["undelete"].as_str().unwrap().split(' ').take(6).collect();
+    let command = words.join(" ");
+    assert!(command.starts_with("lifeboat undelete --prefix=/app/ --raw --at "), "{command}");
+    // Unlike that command, the console does not even store a hold on the history that it reads.
     let read_repository = || {
         let read = |path: PathBuf| {
             (path.metadata().unwrap().modified().unwrap(), fs::read(&path).ok(), path)
@@ -98,12 +105,6 @@ fn a_mass_deletion_is_reported_and_browsing_leaves_nothing_behind() {
 
     fs::create_dir(site.path("spool")).unwrap();
     let console = site.console("--identity key --spool-dir spool");
-    let listed = site.run("inspect deleted --identity key -w json").ok().stdout;
-    let listed: Value = serde_json::from_str(listed.lines().next().unwrap()).unwrap();
-    // The flags of the source follow the point.
-    let words: Vec<_> = listed["undelete"].as_str().unwrap().split(' ').take(6).collect();
-    let command = words.join(" ");
-    assert!(command.starts_with("lifeboat undelete --prefix=/app/ --raw --at "), "{command}");
     let notice = ["fell by 99%", "From 100 to 1 keys", "etcd keys: 99 deleted", &command];
     let timeline = console.page(PROD);
     for page in [&console.page("/"), &timeline] {
@@ -128,5 +129,7 @@ fn a_mass_deletion_is_reported_and_browsing_leaves_nothing_behind() {
     // This sends SIGKILL.
     drop(console);
     assert_eq!((list_tree(&spool), list_tree(&site.path("tmp"))), (vec![], temporary));
-    assert!(read_repository() == before, "the repository has changed");
+    let after = read_repository();
+    let changed = after.iter().filter(|it| !before.contains(it)).map(|(_, _, path)| path);
+    assert!(after == before, "the repository has changed: {:?}", Vec::from_iter(changed));
 }
