@@ -108,6 +108,8 @@ pub struct Version {
     checksum: u32,
     /// A checksum of the Helm release that it belongs to.
     release: Option<u32>,
+    /// A checksum of the mark by which a deployment tool finds it, and prunes it.
+    application: Option<u32>,
     has_labels: bool,
     is_unreadable: bool,
 }

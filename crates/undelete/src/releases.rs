@@ -60,7 +60,7 @@ pub(crate) fn judge_records(planner: &mut Planner<'_>) -> Vec<Warning> {
             let is_kept = matches!(planner.actions[at], Action::Exists | Action::Differs { .. });
             if has_changed {
                 // Helm takes the highest revision for the current one.
-                if planner.actions[at] == Action::Create
+                if matches!(planner.actions[at], Action::Create | Action::Differs { .. })
                     && !planner.replace
                     && !planner.is_named(it)
                 {

@@ -40,6 +40,11 @@ pub struct Deletion {
     complete_at: i64,
     create_revision: i64,
     pub(super) release: Option<u32>,
+    pub(super) application: Option<u32>,
+    /// The revision at which its key was next created.
+    pub(super) recreated_at: Option<i64>,
+    /// Whether its key had been deleted before, in the data that was read.
+    pub(super) is_repeated: bool,
 }
 
 /// Deletions that belong to one operation, oldest first. Never empty.
@@ -53,6 +58,7 @@ impl Timeline {
         let mut unfinished = HashMap::<&[u8], usize>::new();
         let mut marks = HashMap::<&[u8], &KeyChange>::new();
         let mut uninstalls = HashMap::<u32, &KeyChange>::new();
+        let mut latest = HashMap::<&[u8], usize>::new();
         for change in self.changes.iter().rev() {
             let key = &change.key[..];
             if change.kind == ChangeKind::Modified && change.new.is_some_and(|it| it.is_terminating)
@@ -83,7 +89,15 @@ impl Timeline {
                         unfinished.insert(key, deletions.len());
                     }
                     let uninstall = release.and_then(|release| uninstalls.get(&release)).copied();
-                    deletions.push(Some(Deletion::new(change, &marks, uninstall)));
+                    let earlier = latest.insert(key, deletions.len());
+                    let is_repeated = earlier.is_some_and(|at| deletions[at].is_some());
+                    let deletion = Deletion::new(change, &marks, uninstall);
+                    deletions.push(Some(Deletion { is_repeated, ..deletion }));
+                }
+                (ChangeKind::Created, _) => {
+                    if let Some(deletion) = latest.get(key).and_then(|&at| deletions[at].as_mut()) {
+                        deletion.recreated_at.get_or_insert(change.when.after.revision.0);
+                    }
                 }
                 _ => {}
             }
@@ -149,6 +163,9 @@ impl Deletion {
             },
             create_revision: old.create_revision,
             release: old.release,
+            application: old.application,
+            recreated_at: None,
+            is_repeated: false,
         }
     }
 

@@ -190,6 +190,7 @@ impl Scope {
             mod_revision: kv.mod_revision,
             checksum: checksum(kv.value),
             release: Release::of_object(&decoded).map(|it| checksum(it.to_string().as_bytes())),
+            application: find_application(metadata).map(|name| checksum(name.as_bytes())),
             has_labels: !has_selector || self.filter.matches_metadata(&decoded),
             is_unreadable,
         }
@@ -224,6 +225,22 @@ impl Scope {
         let used = self.selected_keys().flat_map(|(kv, _)| self.names.parents(kv.key));
         used.filter(|parent| terminating.contains(&parent[..])).collect()
     }
+}
+
+/// The application, according to Argo CD, Flux, Helm, `kubectl apply --prune` or a common label.
+fn find_application(metadata: &Value) -> Option<&str> {
+    const LABELS: [&str; 6] = [
+        "kustomize.toolkit.fluxcd.io/name",
+        "applyset.kubernetes.io/part-of",
+        "app.kubernetes.io/instance",
+        "app.kubernetes.io/part-of",
+        "app.kubernetes.io/name",
+        "app",
+    ];
+    let annotation = |name: &str| metadata["annotations"][name].as_str();
+    let tracked = annotation("argocd.argoproj.io/tracking-id").and_then(|id| id.split(':').next());
+    let labelled = || LABELS.iter().find_map(|name| metadata["labels"][name].as_str());
+    tracked.or(annotation("meta.helm.sh/release-name")).or_else(labelled)
 }
 
 fn checksum(bytes: &[u8]) -> u32 {

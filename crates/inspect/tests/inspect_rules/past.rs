@@ -195,8 +195,13 @@ async fn accidents(steps: &str, query: &str) -> String {
     for key in ["configmaps/shop/web", "clusterroles/web"] {
         etcd.object(key, "Any", json!({"metadata": {"annotations": annotations}}));
     }
-    for key in ["secrets/shop/a", "secrets/shop/b", "secrets/office/c", "clusterroles/d"] {
-        etcd.object(key, "Any", json!({}));
+    for (key, app) in [
+        ("secrets/shop/a", "a"),
+        ("secrets/shop/b", "b"),
+        ("secrets/office/c", "c"),
+        ("clusterroles/d", "b"),
+    ] {
+        etcd.object(key, "Any", json!({"metadata": {"labels": {"app": app}}}));
     }
     assert_eq!(etcd.revision(), 12);
     let steps =
@@ -218,7 +223,11 @@ async fn accidents(steps: &str, query: &str) -> String {
     let timeline = read(&file(&snapshot), query, Follow::Deletions).await.unwrap();
     let found = find_accidents(&timeline.deletions(), "").into_iter().map(|it| {
         let stuck = it.stuck_arguments().map(|arguments| format!(" after {arguments}"));
-        format!("{} => {}{}", it.describe(), it.arguments, stuck.unwrap_or_default())
+        let notes = it.notes.iter().filter_map(|note| note.split_once(": "));
+        let notes =
+            notes.map(|(text, names)| format!(" [{} {names}]", text.split(' ').next().unwrap()));
+        let (stuck, notes) = (stuck.unwrap_or_default(), String::from_iter(notes));
+        format!("{} => {}{stuck}{notes}", it.describe(), it.arguments)
     });
     Vec::from_iter(found).join("; ").replace("revision:", "")
 }
@@ -256,13 +265,33 @@ async fn each_accident_has_one_command() {
         ),
         (
             "-secrets/shop/a ... -secrets/office/c",
-            "namespace office: 1 deleted => secrets/c --namespace office --at 213; \
+            "namespace office: 1 deleted => secrets/c --namespace office --at 213 \
+             [Another namespace shop: 1 deleted]; \
              namespace shop: 1 deleted => secrets/a --namespace shop --at 12",
         ),
         (
             "-secrets/shop/a +secrets/shop/a -secrets/shop/a",
-            "namespace shop: 1 deleted => secrets/a --namespace shop --at 14; \
+            "namespace shop: 1 deleted => secrets/a --namespace shop --at 14 \
+             [These secrets/a in shop] [Another namespace shop: 1 deleted]; \
              namespace shop: 1 deleted => secrets/a --namespace shop --at 12",
+        ),
+        // A label joins places, and the command names what else is in its period.
+        (
+            "-secrets/shop/b ... -secrets/office/c ... -clusterroles/d",
+            "cluster-scoped objects, namespace shop: 2 deleted => --since 12 --until 415 \
+             [This secrets/c in office] [Another namespace office: 1 deleted]; \
+             namespace office: 1 deleted => secrets/c --namespace office --at 213",
+        ),
+        (
+            "-clusterroles/web ... -clusterroles/d",
+            "cluster-scoped objects: 1 deleted => clusterroles.rbac.authorization.k8s.io/d --at 213 \
+             [Another cluster-scoped objects: 1 deleted]; \
+             cluster-scoped objects: 1 deleted => clusterroles.rbac.authorization.k8s.io/web --at 12",
+        ),
+        (
+            "-secrets/shop/a +secrets/shop/a ... -secrets/shop/b",
+            "namespace shop: 1 deleted => secrets/b --namespace shop --at 214; \
+             namespace shop: 1 recreated => secrets/a --namespace shop --at 12",
         ),
     ] {
         assert_eq!(accidents(steps, "").await, expected, "{steps}");

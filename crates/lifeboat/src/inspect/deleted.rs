@@ -129,6 +129,11 @@ impl DeletedArgs {
                 coverage.routine
             );
         }
+        if selection.namespace.is_some() && !accidents.is_empty() {
+            info_line!(
+                "note: an accident can include cluster-scoped objects; to list those, omit --namespace"
+            );
+        }
         report_coverage(coverage);
         if self.past.view.at().is_none() {
             let time = timeline.until().map(|time| format!(", {time:.0}")).unwrap_or_default();
@@ -167,13 +172,17 @@ fn print_text(accident: &Accident, flags: &UndeleteFlags) -> Result<(), Failure>
         lines.push("  If it is still terminating, first run:".to_owned());
         lines.push(format!("    lifeboat undelete {arguments}{live_cluster}{connection}"));
     }
-    if accident.is_undone() {
-        lines.push("  All of these exist again.".to_owned());
+    let command = flags.complete(accident);
+    if !accident.is_undone() {
+        lines.extend(["  To undelete:".to_owned(), format!("    {command}")]);
+        lines.extend(accident.notes.iter().map(|note| format!("  {note}")));
+    } else if accident.is_raw() {
+        lines.push("  All of these keys exist again.".to_owned());
     } else {
-        lines.extend(["  To undelete:".to_owned(), format!("    {}", flags.complete(accident))]);
-        if let count @ 1.. = accident.also_restores {
-            lines.push(format!("  This also restores keys that were deleted later: {count}"));
-        }
+        lines.push(
+            "  These names exist again. To compare them with the deleted objects:".to_owned(),
+        );
+        lines.push(format!("    {command} --dry-run"));
     }
     output::print_lines(lines.iter().map(|line| Ok(format!("{}\n", escape_to_one_line(line)))))?;
 

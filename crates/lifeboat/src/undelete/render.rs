@@ -31,8 +31,8 @@ pub(super) fn print_plan(
     print_warnings(&plan.warnings);
     if let count @ 1.. = count_differing(plan) {
         stderr_line!(
-            "warning: some objects ({count}) exist, but are not the deleted ones and have other \
-             content; see `differs` in the plan"
+            "warning: the plan lists {count} as `differs`: such an object exists, but is not the \
+             deleted one and has other content"
         );
     }
     if dry_run {
@@ -93,7 +93,8 @@ pub(super) fn describe_restored(
     }
     let counts = [
         ("differing from the deleted object", count_differing(plan)),
-        ("still missing", missing + plan.problems().count()),
+        ("still missing", missing),
+        ("skipped", plan.problems().count()),
         ("with dropped fields", reduced.len()),
         ("with Pods that may be rejected", rejected),
     ];
@@ -149,8 +150,8 @@ fn hints(plan: &Plan) -> Vec<&'static str> {
                  server's current configuration"
             }
             SkipReason::Unreadable { cause } if cause.starts_with("cannot check whether") => {
-                "an object must be looked up before it is written: repeat the command as a user \
-                 who may read it, and when any conversion webhook runs"
+                "an object must be looked up before it is written: if access was denied, repeat \
+                 the command as a user who may read it; if a conversion webhook is down, start it"
             }
             SkipReason::Unreadable { .. } => {
                 "for encrypted objects pass --encryption-config FILE; for damaged ones choose \

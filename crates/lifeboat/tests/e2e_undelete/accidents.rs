@@ -111,10 +111,16 @@ fn each_accident_is_undone_by_the_printed_command() {
         let before = read_objects(&world).unwrap();
         cause(&world, name);
 
-        // The earlier accidents are undone, so they have no command.
+        // The earlier accidents are undone, so they have only a command that compares.
         let listed = world.lifeboat("inspect deleted").ok().stdout;
         let commands = listed.lines().filter_map(|line| line.strip_prefix("    lifeboat "));
-        let [command] = Vec::from_iter(commands)[..] else { panic!("{listed}") };
+        let (checks, commands): (Vec<_>, Vec<_>) =
+            commands.partition(|it| it.ends_with("--dry-run"));
+        let [command] = commands[..] else { panic!("{listed}") };
+        if let Some(check) = checks.last() {
+            let run = world.lifeboat(check).ok();
+            assert!(!run.stdout.contains("differs") && !run.stdout.contains("create"), "{run}");
+        }
         assert!(command.starts_with(&format!("undelete {arguments}")), "{listed}");
         let run = world.lifeboat(&format!("{command} --yes")).ok();
         assert!(run.stdout.ends_with(" objects.\n") && run.stdout.lines().count() < 30, "{run}");

@@ -121,7 +121,8 @@ fn binary_keys_can_be_named_and_a_wider_command_is_pointed_out() {
     let wider: Vec<_> = rows.iter().map(|row| row["also_restores"].as_u64().unwrap()).collect();
     assert_eq!(wider, [0, 0, 0, 0, 1, 1]);
     let text = target.run("inspect deleted --from s.db").ok().stdout;
-    let positions = ["deleted later: 1", r"$'b/\xff\x27\x0a' --raw", r"--prefix=$'c/\xfe'"];
+    let positions =
+        ["also restores other deletions: ", r"$'b/\xff\x27\x0a' --raw", r"--prefix=$'c/\xfe'"];
     assert!(positions.map(|words| text.find(words).expect(&text)).is_sorted(), "{text}");
     let undelete = |row: usize| {
         let command = rows[row]["undelete"].as_str().unwrap();

@@ -32,7 +32,7 @@ pub(super) struct Summary {
     kinds: String,
     arguments: String,
     stuck_arguments: Option<String>,
-    also_restores: usize,
+    notes: Vec<String>,
     is_raw: bool,
     is_undone: bool,
     is_start_known: bool,
@@ -56,7 +56,7 @@ impl Summary {
             kinds: ui::text(kinds.join(", ").as_bytes()),
             arguments: accident.arguments.clone(),
             stuck_arguments: accident.stuck_arguments(),
-            also_restores: accident.also_restores,
+            notes: accident.notes.iter().map(|note| ui::text(note.as_bytes())).collect(),
             is_raw: accident.is_raw(),
             is_undone: accident.is_undone(),
             is_start_known: accident.deletions().all(|it| it.is_start_known),
@@ -74,8 +74,11 @@ impl Summary {
                 }
                 (ui::command(&undelete_command(scope, arguments)))
             }
-            @if self.is_undone {
-                p { "All of these exist again." }
+            @if self.is_undone && self.is_raw {
+                p { "All of these keys exist again." }
+            } @else if self.is_undone {
+                p { "These names exist again. To compare them with the deleted objects:" }
+                (ui::command(&undelete_command(scope, &format!("{} --dry-run", self.arguments))))
             } @else {
                 (ui::command(&undelete_command(scope, &self.arguments)))
                 p.muted.small {
@@ -83,11 +86,8 @@ impl Summary {
                     @if self.is_raw {
                         "Add " code { "--endpoints" } " and your other connection flags. "
                     }
-                    @if self.also_restores > 0 {
-                        "It also restores " (ui::plural(self.also_restores, "key"))
-                        " of later deletions. "
-                    }
                 }
+                @for note in &self.notes { p.small { (note) } }
             }
             @if !self.is_start_known {
                 p.toned.warning {
