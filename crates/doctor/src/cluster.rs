@@ -157,7 +157,7 @@ pub(crate) fn diagnose_availability(seen: &Observations, findings: &mut Vec<Find
             let finding =
                 Finding::about(member, Cause::HostUnreachable, "cannot be examined over SSH");
             let step = Step::manual(
-                "check that the host is on, and that SSH and sudo work without a prompt",
+                "check that the host is on, and that SSH and sudo work without a prompt; if they do, run `lifeboat doctor` there",
             );
             findings.push(finding.evidence([error.clone()]).cure([step]));
         }
@@ -341,7 +341,10 @@ fn report_no_quorum(seen: &Observations, causes: &[Finding]) -> Finding {
         "cure the causes above first; that loses no data"
     } else if !is_certain {
         "run doctor on the host of another member; if the cluster serves there, repair the network of this host"
-    } else if running * 2 > voters {
+    } else if running * 2 > voters
+        || causes.iter().any(|it| it.cause == Cause::PeerUnreachable)
+            && seen.members.iter().all(|it| it.fault() != Some(FaultKind::Refused))
+    {
         "check the network, the firewall and the certificates between the peer ports"
     } else {
         "bring back the members that do not respond (see below); that loses no data"
@@ -359,7 +362,14 @@ fn report_no_quorum(seen: &Observations, causes: &[Finding]) -> Finding {
             CertificateExpired | CertificateMismatch | NameLookupFailed | PeerSchemeMismatch
         )
     };
-    let rebuild = (!causes.iter().any(only_disconnects))
+    // These members are not lost: they run, or have a fault that spares their data.
+    let is_intact = |member: &&MemberFacts| {
+        let own =
+            causes.iter().filter(|it| it.is_fault() && it.member.as_ref() == Some(&member.name));
+        own.map(|it| it.cause).min().map_or(member.state().is_some(), Cause::spares_data)
+    };
+    let is_majority_intact = seen.members.iter().filter(is_intact).count() * 2 > voters;
+    let rebuild = (!is_majority_intact && !causes.iter().any(only_disconnects))
         .then(|| rebuild_from_member(seen, "only if a majority is lost for good"));
     let view = if is_certain { "" } else { ", as seen from here" };
     Finding::new(Cause::NoQuorum, format!("the cluster has no quorum{view}"))

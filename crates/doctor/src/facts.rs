@@ -169,17 +169,22 @@ impl Observations {
             return Some(true);
         }
         // Silence may only mean that this host is cut off.
-        let is_down = |it: &MemberFacts| !it.is_unseen() || it.fault() != Some(FaultKind::Silent);
+        let is_down = |it: &MemberFacts| {
+            it.has_failed() && (!it.is_unseen() || it.fault() != Some(FaultKind::Silent))
+        };
         self.has_lost_majority(is_down).then_some(false)
     }
 
     /// Whether too many members fail for a quorum, as far as this host can see.
     pub(crate) fn lacks_quorum_from_here(&self) -> bool {
-        self.serving().next().is_none() && self.has_lost_majority(|_| true)
+        // Hosts that fail over SSH count only if a member confirms that something is wrong.
+        let is_confirmed = self.responding().any(|(member, _)| member.has_failed());
+        let is_down = |it: &MemberFacts| it.has_failed() || is_confirmed && it.host_error.is_some();
+        self.serving().next().is_none() && self.has_lost_majority(is_down)
     }
 
     fn has_lost_majority(&self, counts: impl Fn(&MemberFacts) -> bool) -> bool {
-        let failed = self.members.iter().filter(|it| it.has_failed() && counts(it)).count();
+        let failed = self.members.iter().filter(|it| counts(it)).count();
         let is_size_known = !self.listed_members().is_empty() || self.unexamined.is_empty();
         is_size_known && failed > 0 && failed * 2 >= self.count_voters()
     }

@@ -48,6 +48,8 @@ pub enum Cause {
     JoinFailed,
     /// Members run versions of etcd that do not work together.
     VersionMismatch,
+    /// A member that does not serve takes seconds for each write to its disk.
+    DiskStalled,
     /// A later version of etcd wrote the data.
     DataTooNew,
     /// The data has v2 keys, with which etcd 3.6 does not start.
@@ -110,6 +112,14 @@ pub enum Cause {
     Fragmented,
     /// The repository has no recent usable backup.
     NoRecentBackup,
+}
+
+impl Cause {
+    /// Whether a member with this fault can serve again with the data that it has.
+    pub(crate) fn spares_data(self) -> bool {
+        let is_disk_broken = matches!(self, Self::DiskReadOnly | Self::DiskError);
+        self < Self::DataTooNew && !is_disk_broken || self == Self::PeerUnreachable
+    }
 }
 
 /// Whether something is wrong now, or will be.

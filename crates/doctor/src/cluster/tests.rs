@@ -40,11 +40,10 @@ fn one_failed_member_is_reported_by_how_it_fails() {
 fn a_backup_is_the_cure_for_quorum_loss_only_without_a_survivor() {
     let two_down = "no_quorum, member_down m2, member_down m3";
     let all_down = "no_quorum, member_down m1, member_down m2, member_down m3";
-    let newest = "lifeboat recover run c.yaml --from-member newest";
     let backup = "lifeboat recover run c.yaml --backup REPOSITORY_OR_FILE";
     for (faults, findings, commands, has_quorum, failure) in [
         ([Stalled, Refused, Silent], two_down, &[REBUILD_FROM_M1][..], Some(false), Failed),
-        ([Stalled; 3], "no_quorum", &[newest], Some(false), Failed),
+        ([Stalled; 3], "no_quorum", &[], Some(false), Failed),
         ([Hangs; 3], all_down, &[backup], Some(false), ClusterUnreachable),
         // Members that reject doctor may well have quorum.
         ([Tls; 3], "access_denied", &[], None, Failed),
@@ -72,6 +71,19 @@ fn members_that_cannot_be_reached_from_here_are_no_reason_to_rebuild() {
         diagnosis.assert_mentions(&["may still serve"]);
         assert_eq!((diagnosis.has_quorum, diagnosis.unchecked.len()), (has_quorum, 2));
     }
+}
+
+#[test]
+fn hosts_that_fail_over_ssh_count_against_the_quorum_only_with_a_stalled_member() {
+    let mut seen = Observations::healthy(3);
+    for member in &mut seen.members[1..] {
+        (member.live, member.host_error) = (None, Some("no response".into()));
+    }
+    seen.assert_findings("host_unreachable m2, host_unreachable m3", &[]);
+    seen.fail(0, Stalled);
+    let diagnosis =
+        seen.assert_findings("no_quorum, host_unreachable m2, host_unreachable m3", &[]);
+    assert_eq!(diagnosis.has_quorum, None);
 }
 
 #[test]

@@ -154,6 +154,13 @@ pub(super) static PEER_WARNINGS: &[Message] = &[
         "check that etcd runs at that address, that its --listen-peer-urls include it, and that no firewall blocks the port"),
 ];
 
+/// Why a member that runs does not serve. etcd logs a sync that takes over a second.
+#[rustfmt::skip]
+pub(super) static STALLS: &[Message] = &[
+    row(DiskStalled, "waits for its disk", &["slow fdatasync", "sync duration of"],
+        "find what else uses that disk with `iostat -x` or `iotop`, check dmesg and any IOPS limit of the volume, or move etcd's data to a faster disk"),
+];
+
 /// Warnings that matter even if all members serve, once they are sustained.
 #[rustfmt::skip]
 pub(super) static LASTING_WARNINGS: &[Message] = &[

@@ -2,7 +2,9 @@
 
 use super::{
     Warning, has_any,
-    messages::{ABOUT_PEER, LASTING_WARNINGS, MEMORY_CURE, Message, PEER_WARNINGS, SYMPTOMS},
+    messages::{
+        ABOUT_PEER, LASTING_WARNINGS, MEMORY_CURE, Message, PEER_WARNINGS, STALLS, SYMPTOMS,
+    },
 };
 use crate::{
     diagnosis::is_explained,
@@ -22,7 +24,8 @@ pub(crate) fn diagnose(seen: &Observations, findings: &mut Vec<Finding>) {
             let is_running = !log.has_exited() && member.fault() != Some(FaultKind::Refused);
             let reads_warnings = !has_cause && (is_running || log.exit_has(SYMPTOMS));
             let peers = report_peers(seen, member).filter(|_| reads_warnings);
-            findings.extend(peers.or_else(|| report_exit(seen, member)));
+            let stall = || report_stall(member).filter(|_| is_running);
+            findings.extend(peers.or_else(stall).or_else(|| report_exit(seen, member)));
         }
         if is_explained(findings, member) {
             continue;
@@ -160,6 +163,14 @@ fn report_peers(seen: &Observations, member: &MemberFacts) -> Option<Finding> {
     }
 }
 
+fn report_stall(member: &MemberFacts) -> Option<Finding> {
+    let warnings = member.log.warnings.iter().filter(|it| it.is_ongoing && member.has_failed());
+    STALLS.iter().find_map(|message| {
+        let warning = warnings.clone().find(|it| has_any(&it.text, message.parts))?;
+        Some(report(member, message).evidence([describe(warning)]))
+    })
+}
+
 fn describe(warning: &Warning) -> String {
     format!("recent warning ({}x): `{}`", warning.count, warning.text)
 }
@@ -174,10 +185,12 @@ pub(crate) fn add_evidence(seen: &Observations, findings: &mut [Finding]) {
         let Some(finding) = at.map(|at| &mut findings[at]) else { continue };
         let (log, name) = (&member.log, &member.name);
         let which = if log.is_exit_current { "its last start" } else { "an earlier start" };
-        let mut lines: Vec<_> =
-            log.exit.iter().map(|it| format!("{which} ended with `{it}`")).collect();
+        // systemd has already given the exit code.
+        let exit = log.exit.iter().filter(|it| !it.contains("with result 'exit-code'"));
+        let mut lines: Vec<_> = exit.map(|it| format!("{which} ended with `{it}`")).collect();
         if matches!(finding.cause, Cause::MemberDown | Cause::NoQuorum)
             && log.known_exit().is_none()
+            && !(member.files.is_in_use && member.fault() == Some(FaultKind::Refused))
         {
             lines.push("no known cause in its settings, files, data, certificates or log, as far as they were checked".to_owned());
         }

@@ -171,6 +171,20 @@ fn a_member_that_serves_has_warnings_only_for_what_is_recent() {
 }
 
 #[test]
+fn slow_syncs_explain_a_member_that_fails_and_are_no_reason_to_rebuild() {
+    let text = r#"{"level":"warn","msg":"slow fdatasync","took":"4.005189013s"}"#;
+    let lines = [0, 4, 8].map(|second| line(second, text));
+    with_log(&lines, 1, None).assert_findings("", &[]);
+    with_log(&lines, 60, Some(Hangs)).assert_findings("member_down m3", &[]);
+    let mut seen = with_log(&lines, 1, Some(Hangs));
+    seen.members[1].log = seen.members[2].log.clone();
+    (0..2).for_each(|index| seen.fail(index, Hangs));
+    let findings = "disk_stalled m2, disk_stalled m3, no_quorum, member_down m1";
+    let diagnosis = seen.assert_findings(findings, &[]);
+    assert!(diagnosis.findings.iter().flat_map(|it| &it.cure).all(|it| it.command.is_none()));
+}
+
+#[test]
 fn the_journal_has_levels_and_starts_in_its_fields() {
     let entries = [
         json!({"MESSAGE": "Starting etcd", "UNIT": "etcd.service", "INVOCATION_ID": "a"}),
