@@ -388,7 +388,7 @@ fn a_helm_release_ends_up_deployed_or_gets_a_warning() {
         (
             "deployed",
             vec![recreated(record(1, "deployed"))],
-            "v1 differs, v2 release_changed",
+            "v1 release_changed, v2 release_changed",
             Some("release_changed"),
         ),
         ("uninstalling", vec![], "v1 create, v2 create", Some("release_uninstalling")),

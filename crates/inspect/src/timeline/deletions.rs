@@ -58,7 +58,6 @@ impl Timeline {
         let mut unfinished = HashMap::<&[u8], usize>::new();
         let mut marks = HashMap::<&[u8], &KeyChange>::new();
         let mut uninstalls = HashMap::<u32, &KeyChange>::new();
-        let mut latest = HashMap::<&[u8], usize>::new();
         for change in self.changes.iter().rev() {
             let key = &change.key[..];
             if change.kind == ChangeKind::Modified && change.new.is_some_and(|it| it.is_terminating)
@@ -89,15 +88,7 @@ impl Timeline {
                         unfinished.insert(key, deletions.len());
                     }
                     let uninstall = release.and_then(|release| uninstalls.get(&release)).copied();
-                    let earlier = latest.insert(key, deletions.len());
-                    let is_repeated = earlier.is_some_and(|at| deletions[at].is_some());
-                    let deletion = Deletion::new(change, &marks, uninstall);
-                    deletions.push(Some(Deletion { is_repeated, ..deletion }));
-                }
-                (ChangeKind::Created, _) => {
-                    if let Some(deletion) = latest.get(key).and_then(|&at| deletions[at].as_mut()) {
-                        deletion.recreated_at.get_or_insert(change.when.after.revision.0);
-                    }
+                    deletions.push(Some(Deletion::new(change, &marks, uninstall)));
                 }
                 _ => {}
             }
@@ -105,9 +96,16 @@ impl Timeline {
         let mut deletions: Vec<_> = deletions.into_iter().flatten().collect();
         deletions
             .retain(|it| !it.end.as_ref().is_some_and(|end| end.is_before(self.options.since)));
-        for deletion in &mut deletions {
-            deletion.is_recreated =
-                deletion.end.is_some() && self.view().keys().get(&deletion.key).is_some();
+        let mut latest = HashMap::<Vec<u8>, usize>::new();
+        for at in 0..deletions.len() {
+            let deletion = &mut deletions[at];
+            let current = self.view().keys().get(&deletion.key).filter(|_| deletion.end.is_some());
+            deletion.is_recreated = current.is_some();
+            deletion.recreated_at = current.map(|kv| kv.create_revision);
+            if let Some(earlier) = latest.insert(deletion.key.clone(), at) {
+                deletion.is_repeated = true;
+                deletions[earlier].recreated_at = Some(deletions[at].create_revision);
+            }
         }
         deletions.sort_by_key(|it| it.start.position());
         deletions
