@@ -64,6 +64,11 @@ impl Load {
         self.quota_bytes.is_some_and(|quota| self.file_bytes >= quota / 100 * QUOTA_WARNING_PERCENT)
     }
 
+    /// etcd raises its alarm only when it rejects the next write.
+    fn is_over_quota(&self) -> bool {
+        self.quota_bytes.is_some_and(|quota| self.file_bytes >= quota)
+    }
+
     fn grows_unchecked(&self) -> bool {
         self.is_never_compacted
             && self.quota_bytes.is_some_and(|quota| self.used_bytes >= quota / 4)
@@ -81,10 +86,12 @@ pub(crate) fn diagnose(seen: &Observations, findings: &mut Vec<Finding>) {
     };
     let (near_quota, fragmented) = (sizes(Load::is_near_quota), sizes(Load::is_fragmented));
     let raise_quota = || {
-        let quota = seen.responding().filter_map(|(_, state)| state.load.quota_bytes).max();
+        let loads = seen.responding().map(|(_, state)| state.load);
+        let size =
+            loads.map(|it| it.quota_bytes.unwrap_or(DEFAULT_QUOTA_BYTES).max(it.file_bytes)).max();
         Step::manual(format!(
             "if that frees too little, delete keys or restart each member with --quota-backend-bytes={}, then repeat it",
-            quota.unwrap_or(DEFAULT_QUOTA_BYTES).saturating_mul(2)
+            size.unwrap_or(DEFAULT_QUOTA_BYTES).saturating_mul(2)
         ))
     };
     let uncompacted = sizes(Load::grows_unchecked);
@@ -97,13 +104,15 @@ pub(crate) fn diagnose(seen: &Observations, findings: &mut Vec<Finding>) {
         });
         first.into_iter().chain([seen.doctor_fix(text)])
     };
-    if seen.responding().any(|(_, state)| state.has_alarm("NOSPACE")) {
+    let has_alarm = seen.responding().any(|(_, state)| state.has_alarm("NOSPACE"));
+    if has_alarm || !sizes(Load::is_over_quota).is_empty() {
+        let alarm = if has_alarm { "is active" } else { "is raised by the next write" };
         let fix = fix("compact, defragment each member and disarm the alarm");
         findings.push(
             Finding::new(Cause::DatabaseFull, "the database has reached its quota")
-                .evidence([
-                    "alarm NOSPACE is active: writes fail with `database space exceeded`".into()
-                ])
+                .evidence([format!(
+                    "alarm NOSPACE {alarm}: writes fail with `database space exceeded`"
+                )])
                 .evidence(sizes(|_| true))
                 .cure(fix.chain([raise_quota()]).chain(auto_compact)),
         );
@@ -200,6 +209,8 @@ mod tests {
             causes(Load { file_bytes: 500 << 20, used_bytes: 1, ..idle }),
             [Cause::Fragmented]
         );
+        let over = Load { file_bytes: 1000, quota_bytes: Some(1000), ..idle };
+        assert_eq!(causes(over), [Cause::DatabaseFull]);
         let growing = Load { is_never_compacted: true, quota_bytes: Some(1000), ..idle };
         assert_eq!(causes(Load { used_bytes: 249, ..growing }), []);
         assert_eq!(causes(Load { used_bytes: 250, ..growing }), [Cause::NeverCompacted]);

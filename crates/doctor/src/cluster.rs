@@ -177,13 +177,27 @@ pub(crate) fn diagnose_availability(seen: &Observations, findings: &mut Vec<Find
         findings.push(finding.cure([Step::manual("specify the endpoint of a voting member")]));
     }
     // For a single member, the finding about that member says it all.
-    if seen.lacks_quorum_from_here() && seen.listed_members().len() != 1 && seen.members.len() > 1 {
+    let has_peers = seen.members.len() > 1 || list_unqueried(seen).next().is_some();
+    if seen.lacks_quorum_from_here() && seen.listed_members().len() != 1 && has_peers {
         findings.push(report_no_quorum(seen, findings));
+    }
+    // This is last, because it does not explain why the member itself is down.
+    for member in &seen.members {
+        if member.local.as_ref().is_some_and(|local| local.forces_new_cluster) {
+            let finding =
+                Finding::about(member, Cause::ForcedNewCluster, "has --force-new-cluster set");
+            let effect =
+                "each start removes all other members, and drops the writes that only they have";
+            let step = Step::manual(
+                "remove that setting before etcd starts again; the flag is for one start only",
+            );
+            findings.push(finding.evidence([effect.to_owned()]).cure([step]));
+        }
     }
 }
 
 /// The members that have started once, and for which no endpoint was queried.
-fn list_unqueried(seen: &Observations) -> impl Iterator<Item = &ListedMember> {
+pub(crate) fn list_unqueried(seen: &Observations) -> impl Iterator<Item = &ListedMember> {
     let listed = seen.reference().into_iter().flat_map(|state| &state.members);
     listed.filter(|it| !it.name.is_empty() && !seen.members.iter().any(|member| member.is(it)))
 }
@@ -338,7 +352,7 @@ fn report_no_quorum(seen: &Observations, causes: &[Finding]) -> Finding {
         format!("{running} of {voters} members respond, and quorum needs {}", voters / 2 + 1);
     let leaderless = seen.responding().filter(|(_, state)| state.leader.is_none());
     let first = if causes.iter().any(|it| it.cause < Cause::NoQuorum) {
-        "cure the causes above first; that loses no data"
+        "cure the causes above first"
     } else if !is_certain {
         "run doctor on the host of another member; if the cluster serves there, repair the network of this host"
     } else if running * 2 > voters
@@ -383,6 +397,7 @@ fn report_no_quorum(seen: &Observations, causes: &[Finding]) -> Finding {
 /// Rebuilds the cluster from the member with the latest data, unless some members were not seen.
 pub(crate) fn rebuild_from_member(seen: &Observations, condition: &str) -> Step {
     let unseen = seen.members.iter().filter(|it| it.is_unseen()).map(|it| &it.name);
+    let unseen = unseen.chain(list_unqueried(seen).map(|listed| &listed.name));
     let unseen: Vec<_> = unseen.chain(&seen.unexamined).map(String::as_str).collect();
     if !unseen.is_empty() {
         return Step::manual(format!(

@@ -21,7 +21,7 @@ impl Observations {
             .or(listed.map(|it| it.name.as_str()))
             .filter(|name| !name.is_empty());
         let name = name.map_or("MEMBER".to_owned(), quote);
-        let text = "replace the member; no writes are lost, and its old data is kept";
+        let text = "replace the member; the cluster loses no writes, and its old data is kept";
         let step = |condition: &str| match self.platform() {
             Some(platform) => {
                 Step::manual(format!("{condition}replace the member: {}", replace_advice(platform)))

@@ -172,19 +172,22 @@ impl Observations {
         let is_down = |it: &MemberFacts| {
             it.has_failed() && (!it.is_unseen() || it.fault() != Some(FaultKind::Silent))
         };
-        self.has_lost_majority(is_down).then_some(false)
+        self.breaks_quorum(self.members.iter().filter(|it| is_down(it)).count()).then_some(false)
     }
 
     /// Whether too many members fail for a quorum, as far as this host can see.
     pub(crate) fn lacks_quorum_from_here(&self) -> bool {
-        // Hosts that fail over SSH count only if a member confirms that something is wrong.
-        let is_confirmed = self.responding().any(|(member, _)| member.has_failed());
-        let is_down = |it: &MemberFacts| it.has_failed() || is_confirmed && it.host_error.is_some();
-        self.serving().next().is_none() && self.has_lost_majority(is_down)
+        let mut failed = self.members.iter().filter(|it| it.has_failed()).count();
+        // Members that were not queried count only if another confirms that something is wrong.
+        if self.responding().any(|(member, _)| member.has_failed()) {
+            failed += self.members.iter().filter(|it| it.host_error.is_some()).count();
+            failed += crate::cluster::list_unqueried(self).count();
+        }
+        self.serving().next().is_none() && self.breaks_quorum(failed)
     }
 
-    fn has_lost_majority(&self, counts: impl Fn(&MemberFacts) -> bool) -> bool {
-        let failed = self.members.iter().filter(|it| counts(it)).count();
+    /// Whether the others have no quorum if this many members fail.
+    fn breaks_quorum(&self, failed: usize) -> bool {
         let is_size_known = !self.listed_members().is_empty() || self.unexamined.is_empty();
         is_size_known && failed > 0 && failed * 2 >= self.count_voters()
     }

@@ -50,6 +50,8 @@ pub enum Cause {
     VersionMismatch,
     /// A member that does not serve takes seconds for each write to its disk.
     DiskStalled,
+    /// `--force-new-cluster` is still set, so each start removes the other members.
+    ForcedNewCluster,
     /// A later version of etcd wrote the data.
     DataTooNew,
     /// The data has v2 keys, with which etcd 3.6 does not start.

@@ -149,7 +149,8 @@ pub(crate) struct Watch<'a> {
 enum Progress {
     Responded(Box<Connection>, Box<MemberState>),
     Served,
-    Failed(LiveFault),
+    /// With its state, if it reports that without a login.
+    Failed(LiveFault, Option<Box<MemberState>>),
 }
 
 impl Watch<'_> {
@@ -203,9 +204,14 @@ impl Watch<'_> {
                     }
                 }
                 Progress::Served => facts.fault = None,
-                Progress::Failed(fault) => {
+                Progress::Failed(fault, state) => {
                     let is_final = fault.kind.is_on_client_side();
-                    if !matches!(fault.kind, FaultKind::Stalled | FaultKind::Denied) {
+                    if let Some(state) = state {
+                        if listed.is_some() {
+                            unknown.clone_from(&state.members);
+                        }
+                        facts.state = Some(*state);
+                    } else if !matches!(fault.kind, FaultKind::Stalled | FaultKind::Denied) {
                         facts.state = None;
                     }
                     facts.fault = Some(fault);
@@ -236,12 +242,32 @@ impl Watch<'_> {
             Ok(Progress::Responded(Box::new(connection), Box::new(state)))
         };
         let result = timeout(limit(retries), read).await;
-        let progress = match result {
-            Ok(Ok(progress)) => progress,
-            Ok(Err(error)) => Progress::Failed(classify(&error)),
-            Err(_) => Progress::Failed(LiveFault { kind, ..silence(&endpoint) }),
+        let fault = match result {
+            Ok(Ok(progress)) => return (at, progress),
+            Ok(Err(error)) => classify(&error),
+            Err(_) => LiveFault { kind, ..silence(&endpoint) },
         };
-        (at, progress)
+        // A login needs quorum, so its failure does not mean that the member is silent.
+        if self.connector.options().credentials.is_some()
+            && matches!(fault.kind, FaultKind::Silent | FaultKind::Hangs | FaultKind::Stalled)
+        {
+            match timeout(FIRST_LIMIT, self.read_without_login(&endpoint)).await {
+                Ok(Ok(state)) => {
+                    return (at, Progress::Failed(stall(&endpoint), Some(state.into())));
+                }
+                Ok(Err(error)) if error.is_denied() => {
+                    return (at, Progress::Failed(stall(&endpoint), None));
+                }
+                _ => {}
+            }
+        }
+        (at, Progress::Failed(fault, None))
+    }
+
+    async fn read_without_login(&self, endpoint: &Endpoint) -> Result<MemberState, LiveError> {
+        let options = ConnectOptions { credentials: None, ..self.connector.options().clone() };
+        let connection = Connector::new(options)?.connect(endpoint).await?;
+        read_state(&connection, async { Metrics::default() }).await
     }
 }
 
@@ -253,9 +279,9 @@ async fn check_quorum(at: usize, connection: Connection, retries: u32) -> (usize
     let progress = match timeout(limit(retries), connection.health()).await {
         Ok(Ok(_)) => Progress::Served,
         Ok(Err(error)) if !matches!(error, LiveError::TimedOut { .. }) => {
-            Progress::Failed(classify(&error))
+            Progress::Failed(classify(&error), None)
         }
-        _ => Progress::Failed(stall(connection.endpoint())),
+        _ => Progress::Failed(stall(connection.endpoint()), None),
     };
     (at, progress)
 }

@@ -49,6 +49,8 @@ pub(crate) struct LocalMember {
     pub(crate) url_settings: BTreeMap<String, UrlSetting>,
     /// The names and peer URLs of `--initial-cluster`, which may be long out of date.
     pub(crate) initial_cluster: Vec<(String, String)>,
+    /// Whether `--force-new-cluster` is set.
+    pub(crate) forces_new_cluster: bool,
     /// The file of `--log-outputs`.
     pub(crate) log_file: Option<PathBuf>,
     /// Why its manifest or config file cannot be read. Nothing else is then known.
@@ -194,6 +196,9 @@ impl LocalMember {
             peer_urls: config.peer_urls(),
             url_settings: URL_FLAGS.into_iter().filter_map(read).collect(),
             initial_cluster: config.initial_cluster(),
+            forces_new_cluster: config
+                .get("force-new-cluster")
+                .is_some_and(|it| ["1", "t", "true"].contains(&&*it.to_lowercase())),
             log_file: outputs.find(|it| it.starts_with('/')).map(PathBuf::from),
             ..Self::default()
         }
@@ -253,6 +258,7 @@ impl LocalMember {
             tls_files: pick(self.tls_files, other.tls_files),
             url_settings: pick(self.url_settings, other.url_settings),
             initial_cluster: pick(self.initial_cluster, other.initial_cluster),
+            forces_new_cluster: self.forces_new_cluster || other.forces_new_cluster,
             log_file: self.log_file.or(other.log_file),
             settings_error: self.settings_error,
             unchecked: self.unchecked,

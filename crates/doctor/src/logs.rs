@@ -10,13 +10,15 @@ pub(crate) use rules::{add_evidence, diagnose, join_cluster};
 use crate::{Cause, facts::MemberFacts, files::Layout, live::FaultKind};
 use entry::{Level, parse, redact};
 use jiff::Timestamp;
-use messages::{EXITS, Message, OUT_OF_MEMORY, SUPERVISOR_RESULTS};
+use messages::{EXITS, Message, NOISE, OUT_OF_MEMORY, SUPERVISOR_RESULTS};
 use serde::{Deserialize, Serialize};
 use std::{cmp::Reverse, collections::BTreeMap, fs, os::unix::fs::MetadataExt};
 
 const READY: &str = "ready to serve client requests";
 /// A start that is younger than this may not have failed yet, so the one before it counts.
 const YOUNG_SECONDS: i64 = 5;
+/// How long after its last line an etcd that exits may still write to its database.
+const CLOSING_MILLISECONDS: i64 = 500;
 const WARNING_SECONDS: i64 = 120;
 /// etcd probes an unhealthy peer every 5 s, so this allows for one missed probe.
 const ONGOING_SECONDS: i64 = 12;
@@ -96,7 +98,11 @@ pub(crate) fn read(member: &mut MemberFacts) {
     let mut log = analyse(&lines, Timestamp::now().as_second());
     // After a repair or a restore, the log is about other data.
     let database = Layout::of(local).and_then(|it| fs::metadata(it.snap.join("db")).ok());
-    let is_stale = database.is_some_and(|it| it.ctime() > last.at.as_second() + 1);
+    let is_of_start = |line: &&Line| !line.is_supervisor || has_any(&line.text, SUPERVISOR_RESULTS);
+    let end = lines.iter().rfind(is_of_start).unwrap_or(last).at.as_millisecond();
+    let is_stale = database.is_some_and(|it| {
+        it.ctime() * 1000 + it.ctime_nsec() / 1_000_000 > end + CLOSING_MILLISECONDS
+    });
     let may_be_killed = !log.has_exited() || log.exit_has(&["status=9/KILL", "exit code 137"]);
     log.is_exit_current &= is_down && !is_stale;
     if may_be_killed
@@ -194,7 +200,7 @@ fn count_warnings(start: &[Line], end: i64) -> Vec<Warning> {
         }
     };
     let mut warnings: Vec<_> = groups.into_values().map(summarize).collect();
-    warnings.retain(|it| it.count > 1 || it.is_ongoing);
+    warnings.retain(|it| (it.count > 1 || it.is_ongoing) && !has_any(&it.text, NOISE));
     warnings.sort_by_key(|it| Reverse(it.count));
     warnings.truncate(30);
     warnings

@@ -32,7 +32,7 @@ pub enum MaintenanceError {
     )]
     StillFull { member: String, bytes: u64, quota: u64 },
     #[error(
-        "a compaction cannot end the NOSPACE alarm: the current keys alone take {} of the {} quota of member {member}",
+        "a compaction cannot free enough space: the current keys alone take {} of the {} quota of member {member}",
         humanize_bytes(*.live),
         humanize_bytes(*.quota)
     )]

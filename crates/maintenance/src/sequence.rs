@@ -45,10 +45,7 @@ pub async fn run<F: Future<Output = Result<Reply, String>>>(
     let states = cluster.check().await?;
     let _host_lock = lock::lock_host(states[0].cluster)?;
     // A full cluster grants no lease to anybody, and the request would raise the alarm.
-    let rejects_leases = |it: &MemberState| {
-        it.has_no_space_alarm || it.quota_bytes.is_some_and(|quota| it.file_bytes >= quota)
-    };
-    if states.iter().any(rejects_leases) {
+    if states.iter().any(rejects_writes) {
         return run_on(task, None, &ask, on_event).await;
     }
     let at = states.iter().position(|it| !it.is_learner).expect("the check requires a voter");
@@ -77,8 +74,7 @@ pub async fn check<F: Future<Output = Result<Reply, String>>>(
     let mut states = cluster.check().await?;
     lock::lock_host(states[0].cluster)?;
     let compacts = |state: &MemberState| task.compact_to.is_some() && !state.is_learner;
-    let must_shrink =
-        |it: &MemberState| task.disarm_no_space && it.has_no_space_alarm && is_full(it);
+    let must_shrink = |it: &MemberState| task.disarm_no_space && rejects_writes(it) && is_full(it);
     let lacks_space = |it: &MemberState| check_disk("", it, &mut |_| {}).is_err();
     let mut live = 0;
     if let Some(at) =
@@ -264,6 +260,10 @@ impl<F: Future<Output = Result<Reply, String>>, A: Fn(usize, Operation) -> F> Cl
 
 fn free_bytes(state: &MemberState) -> u64 {
     state.file_bytes.saturating_sub(state.used_bytes)
+}
+
+fn rejects_writes(state: &MemberState) -> bool {
+    state.has_no_space_alarm || state.quota_bytes.is_some_and(|quota| state.file_bytes >= quota)
 }
 
 fn is_full(state: &MemberState) -> bool {

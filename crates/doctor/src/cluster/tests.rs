@@ -87,6 +87,21 @@ fn hosts_that_fail_over_ssh_count_against_the_quorum_only_with_a_stalled_member(
 }
 
 #[test]
+fn a_stalled_member_whose_peers_were_not_queried_reports_the_quorum() {
+    let mut seen = Observations::healthy(3);
+    seen.members.truncate(1);
+    seen.fail(0, Stalled);
+    assert_eq!(seen.assert_findings("no_quorum", &[]).has_quorum, None);
+}
+
+#[test]
+fn a_member_that_would_remove_the_others_at_its_next_start_is_a_fault() {
+    let mut seen = Observations::healthy(3);
+    seen.members[0].local.as_mut().unwrap().forces_new_cluster = true;
+    assert!(!seen.assert_findings("forced_new_cluster m1", &[]).healthy);
+}
+
+#[test]
 fn a_member_that_was_not_queried_is_judged_by_the_links_of_its_peers() {
     for (links, findings, commands, unchecked) in [
         (Some(vec![]), "member_down m3", &[REPLACE_M3][..], 0),

@@ -192,12 +192,16 @@ fn check_cluster(seen: &Observations, member: &MemberFacts) -> Option<Fault> {
         return Some(Fault::DataLost(finding));
     }
     // The majority may be the part that started empty.
+    Some(prefer_its_data(seen, member, finding))
+}
+
+fn prefer_its_data(seen: &Observations, member: &MemberFacts, finding: Finding) -> Fault {
     let name = member.etcd_name();
     let text = format!(
         "{name} has the higher revision, so the others may have lost their data; if so, rebuild the cluster from it, and otherwise replace it"
     );
     let plan = seen.recover_command("plan", &format!("--from-member {}", quote(name)));
-    Some(Fault::Curable(finding.cure([Step::run(text, plan)])))
+    Fault::Curable(finding.cure([Step::run(text, plan)]))
 }
 
 fn check_removal(seen: &Observations, member: &MemberFacts) -> Option<Fault> {
@@ -212,14 +216,18 @@ fn check_removal(seen: &Observations, member: &MemberFacts) -> Option<Fault> {
         None if member.data.store()?.is_removed => "its data records the removal of",
         _ => return None,
     };
-    Some(Fault::DataLost(
-        Finding::about(member, Cause::MemberRemoved, "was removed from the cluster")
-            .evidence([
-                format!("{source} its member ID {}", wal.member),
-                "etcd stops with `the member has been permanently removed from the cluster`".into(),
-            ])
-            .cure([Step::manual("if that was intended, disable its etcd; otherwise continue")]),
-    ))
+    let finding = Finding::about(member, Cause::MemberRemoved, "was removed from the cluster")
+        .evidence([
+            format!("{source} its member ID {}", wal.member),
+            "etcd stops with `the member has been permanently removed from the cluster`".into(),
+        ]);
+    let serving = seen.serving().filter(|(_, state)| state.cluster_id == wal.cluster);
+    let revisions = member.data.store().zip(serving.map(|(_, state)| state.revision).max());
+    if revisions.is_some_and(|(store, served)| store.revision > served) {
+        return Some(prefer_its_data(seen, member, finding));
+    }
+    let step = Step::manual("if that was intended, disable its etcd; otherwise continue");
+    Some(Fault::DataLost(finding.cure([step])))
 }
 
 fn check_damage(seen: &Observations, member: &MemberFacts) -> Option<Fault> {

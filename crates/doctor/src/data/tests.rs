@@ -85,6 +85,14 @@ fn a_member_counts_as_removed_only_by_a_current_member_list() {
 }
 
 #[test]
+fn a_removed_member_is_not_replaced_if_it_has_writes_that_the_cluster_lacks() {
+    let mut seen = with_data(3, |_, store, _| store.revision = Revision(101));
+    seen.fail(2, Refused);
+    seen.states_mut().for_each(|state| state.members.truncate(2));
+    seen.assert_findings("member_removed m3", &[PLAN_FROM_M3]);
+}
+
+#[test]
 fn data_of_another_cluster_is_not_replaced_if_it_has_the_higher_revision() {
     for (revision, command) in [(1, REPLACE_M3), (100, REPLACE_M3), (101, PLAN_FROM_M3)] {
         let mut seen = with_data(3, |wal, store, _| {

@@ -38,6 +38,9 @@ pub(super) const LAST_WORDS: &[&str] = &["failed to verify flags", "error verify
 pub(super) const SUPERVISOR_RESULTS: &[&str] = &["process exited", "Failed with result", "Failed at step",
     "Failed to load environment", "Dependency failed", "OOM killer", "timed out", "too quickly", "container ended"];
 
+/// Warnings that say nothing about a fault.
+pub(super) const NOISE: &[&str] = &["grpc server on single port", "request stats"];
+
 /// Exits that repeated warnings may explain better.
 #[rustfmt::skip]
 pub(super) const SYMPTOMS: &[&str] = &["cannot fetch cluster info", "start operation timed out", "shutting down"];
@@ -60,7 +63,7 @@ pub(super) static EXITS: &[Message] = &[
         &["Failed at step", "status=20", "status=21", "status=22", "Failed to load environment", "result 'resources'",
             "Dependency failed", "exec format error", "StartError", "OCI runtime",
             "unsupported architecture"],
-        "correct the binary, image, user, directory or dependency that the message names, in SETTINGS"),
+        "correct the binary, image, user, directory, environment file or dependency that the message names, in SETTINGS"),
     row(OutOfMemory, "has run out of memory", OUT_OF_MEMORY, MEMORY_CURE),
     row(ConnectionsExhausted, "has run out of file descriptors", &["too many open files", "file descriptor limit"], FILES_CURE),
     row(DiskFull, "stopped because its disk was full", &["no space left on device", "disk quota exceeded"],
@@ -121,7 +124,7 @@ pub(super) static EXITS: &[Message] = &[
     row(MemberDown, "was stopped by systemd before it was ready", &["start operation timed out"],
         "etcd is ready only once it has loaded its data and has quorum: start the other members too, or raise TimeoutStartSec="),
     row(MemberDown, "was stopped by a signal", &["shutting down", "code=killed", "exit code 137"],
-        "if nobody stopped it on purpose, find the sender in the system's log; the kubelet stops etcd after failed probes, or if its cgroup driver differs from the runtime's"),
+        "if nobody stopped it on purpose, find the sender in the system's log; for a static pod, check the kubelet's probes and cgroup driver"),
 ];
 
 /// Marks a warning as one about a peer, rather than a client.

@@ -82,7 +82,7 @@ fn report_exit(seen: &Observations, member: &MemberFacts) -> Option<Finding> {
             Finding::about(member, Cause::MemberDown, "has exited").cure([step, member.start()]);
         return member.log.has_exited().then_some(finding);
     };
-    let finding = report(member, message);
+    let finding = report(member, message).evidence(local.settings_error.clone());
     Some(match message.cause {
         Cause::JoinFailed
             if seen.has_quorum() == Some(true)

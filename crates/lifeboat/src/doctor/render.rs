@@ -27,6 +27,12 @@ fn summarize(diagnosis: &Diagnosis) -> String {
             format!("Found {} and {}", count(faults, "fault"), count(warnings, "warning"))
         }
     };
+    let verdict = match diagnosis.members.iter().filter(|it| it.state == "no_response").count() {
+        silent @ 1.. if faults == 0 => {
+            format!("{verdict}, but {} cannot be reached from here", count(silent, "member"))
+        }
+        _ => verdict,
+    };
     let quorum = if diagnosis.has_quorum == Some(true) { " The cluster has quorum." } else { "" };
     let members = diagnosis.members.iter().map(|member| {
         let version = member.version.as_ref().map(|it| format!(", {it}")).unwrap_or_default();

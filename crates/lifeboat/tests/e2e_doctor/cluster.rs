@@ -38,6 +38,17 @@ fn a_member_of_another_cluster_is_replaced() {
 }
 
 #[test]
+fn a_login_that_lacks_quorum_is_not_taken_for_a_network_fault() {
+    let scene = Scene::start(Etcd::V3_5, 2, &[]);
+    for line in ["user add root:rootword", "user grant-role root root", "auth enable"] {
+        scene.client().etcdctl(line.split(' '));
+    }
+    scene.kill(1);
+    let arguments = format!("--endpoints {} --user root:rootword", scene.client_url(0));
+    scene.diagnose(&arguments, "no_quorum");
+}
+
+#[test]
 fn a_lost_quorum_is_restored_from_the_survivor() {
     on_releases(|version| {
         let scene = Scene::start(version, 3, &[]);
