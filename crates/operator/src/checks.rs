@@ -22,7 +22,7 @@ use crate::{
     context::OperatorContext,
     decode,
     failure::{ConditionReason, Failure},
-    schedule::{SCHEDULE_LABEL, open_repository, short_name},
+    schedule::{SCHEDULE_LABEL, open_repository, read_current, short_name},
 };
 use decide::RunProgress;
 use drill::DrillOutcome;
@@ -132,20 +132,15 @@ pub(crate) async fn reconcile(
     if cached.spec.drill.is_none() && cached.spec.verify.is_none() && !has_status {
         return (cached, None);
     }
-    // The cache may be older than the last status. The operator may list schedules, not get them.
-    let api: Api<EtcdBackupSchedule> = context.api_beside(&*cached);
-    let by_name = ListParams::default().fields(&format!("metadata.name={}", cached.name_any()));
-    let found = match decode::list_valid(&api, &by_name).await {
-        Ok(mut found) => found.pop(),
-        Err(error) => {
+    let mut schedule = match read_current(context, &cached).await {
+        Ok(Some(schedule)) => schedule,
+        Ok(None) => return (cached, None),
+        Err(failure) => {
             let (namespace, schedule) = (cached.namespace(), cached.name_any());
-            let error = Failure::from(error).text();
+            let error = failure.text();
             tracing::warn!(namespace, schedule, error, "cannot read the status of checks");
             return (cached, Timestamp::now().checked_add(POLL_INTERVAL).ok());
         }
-    };
-    let Some(mut schedule) = found.filter(|found| found.uid() == cached.uid()) else {
-        return (cached, None);
     };
     let mut wake = None;
     for kind in [CheckKind::Drill, CheckKind::Verify] {

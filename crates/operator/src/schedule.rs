@@ -346,6 +346,10 @@ async fn reconcile(
     let now = Timestamp::now();
     let decision = decide_next(&schedule, &children, now);
     let mut decision = decision.unwrap_or_else(|_| ScheduleDecision::do_nothing(&schedule));
+    if decision.retains && is_retention_recorded(&context, &schedule).await? {
+        // The newer status triggers the schedule again when it reaches the cache.
+        return Ok(Action::await_change());
+    }
     decision.wake = decision.wake.into_iter().chain(next_check).min();
     if let Some(wait) =
         recording::report_history(&context, &schedule, &mut decision.status, now).await
@@ -355,6 +359,30 @@ async fn reconcile(
     ScheduleActions { context: &context, schedule: &schedule, inspections, api, children }
         .carry_out(decision, now)
         .await
+}
+
+/// Reads a schedule from the API server, because the cache may be older than its last status.
+pub(crate) async fn read_current(
+    context: &OperatorContext,
+    cached: &EtcdBackupSchedule,
+) -> Result<Option<EtcdBackupSchedule>, Failure> {
+    // The operator may list schedules, not get them.
+    let api: Api<EtcdBackupSchedule> = context.api_beside(cached);
+    let by_name = ListParams::default().fields(&format!("metadata.name={}", cached.name_any()));
+    Ok(list_valid(&api, &by_name).await?.pop().filter(|found| found.uid() == cached.uid()))
+}
+
+/// Whether the retention that seems due by the cached status has already been applied.
+async fn is_retention_recorded(
+    context: &OperatorContext,
+    cached: &EtcdBackupSchedule,
+) -> Result<bool, Failure> {
+    let progress = |schedule: &EtcdBackupSchedule| {
+        let status = schedule.status.as_ref()?;
+        Some((status.last_success_backup.clone(), has_retention_failed(status)))
+    };
+    let current = read_current(context, cached).await?;
+    Ok(current.is_some_and(|current| progress(&current) != progress(cached)))
 }
 
 /// Lists the EtcdBackups of a schedule from the cache, whose changes trigger the schedule.
