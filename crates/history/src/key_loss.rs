@@ -1,7 +1,7 @@
 //! Counts the keys of a point without fetching its backup, and detects that most keys were lost.
 
 use crate::{
-    ChosenPoint, HistoryAccess, HistoryError, RestorePoint,
+    ChosenPoint, HistoryAccess, HistoryError, RestorePoint, RevisionChanges,
     key_trend::{KeyCount, KeyTrend, is_most_lost},
     reader::ReadSummary,
 };
@@ -68,7 +68,7 @@ impl fmt::Display for KeyLoss {
 
 impl HistoryAccess {
     /// Returns the number of keys at the point, and the loss if most of the earlier keys are gone.
-    /// `trend` is from [`scan_point`](Self::scan_point).
+    /// `trend` is from a replay or from [`scan_point`](Self::scan_point).
     pub async fn count_keys(
         &self,
         chosen: &ChosenPoint,
@@ -161,10 +161,7 @@ impl HistoryAccess {
         }
         self.read_changes(timeline, revisions, move |reader| {
             let summary = reader.visit(|revision, changes, summary| {
-                for change in &changes.changes {
-                    let kv = KeyValue::parse(&change.record).map_err(HistoryError::of_records)?;
-                    trend.observe(revision, &kv, change.is_delete);
-                }
+                observe_revision(&mut trend, revision, changes)?;
                 if let Some(time) = summary.written.latest {
                     add(&mut folded, time, trend.current());
                 }
@@ -176,7 +173,19 @@ impl HistoryAccess {
     }
 }
 
-fn count_of(backup: &Manifest) -> KeyCount {
+pub(crate) fn observe_revision(
+    trend: &mut KeyTrend,
+    revision: Revision,
+    changes: &RevisionChanges,
+) -> Result<(), HistoryError> {
+    for change in &changes.changes {
+        let kv = KeyValue::parse(&change.record).map_err(HistoryError::of_records)?;
+        trend.observe(revision, &kv, change.is_delete);
+    }
+    Ok(())
+}
+
+pub(crate) fn count_of(backup: &Manifest) -> KeyCount {
     KeyCount { revision: backup.etcd.revision, keys: backup.etcd.live_keys }
 }
 

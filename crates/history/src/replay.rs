@@ -1,8 +1,9 @@
 //! The snapshot of a point: a backup, and the history after it replayed on top.
 
 use crate::{
-    ClusterState, HistoryAccess, HistoryError, ReplayPlan,
+    ClusterState, HistoryAccess, HistoryError, KeyTrend, ReplayPlan,
     cluster_state::disarm_alarms,
+    key_loss::{count_of, observe_revision},
     proof::check_newest_answers,
     quota::check_size,
     reader::{ReadSummary, SegmentSource},
@@ -33,6 +34,8 @@ pub struct FetchedPoint {
     pub warnings: Vec<String>,
     /// The cluster's etcd version at the point.
     pub etcd_version: Option<String>,
+    /// The number of keys from the base to the point.
+    pub key_trend: KeyTrend,
     pub(crate) has_old_auth: bool,
     /// The sample whose members, alarms and version the snapshot has, instead of those of its base.
     pub(crate) cluster: Option<ClusterState>,
@@ -75,6 +78,7 @@ impl HistoryAccess {
                 checked_at: None,
                 warnings: Vec::new(),
                 etcd_version: base.etcd.version.clone(),
+                key_trend: KeyTrend::new(count_of(base), 0),
                 has_old_auth: false,
                 cluster: None,
             });
@@ -138,7 +142,7 @@ impl HistoryAccess {
         let fetched = self.fetch_backup(base, watcher).await?;
         let (id, after, dir, watcher) =
             (base.id, base.etcd.revision, self.spool_dir.clone(), watcher.clone());
-        let status_hash = base.etcd.hash;
+        let (status_hash, mut key_trend) = (base.etcd.hash, KeyTrend::new(count_of(base), 0));
         self.read_changes_from(source, RevisionRange { after, last }, move |reader| {
             let base = fetched
                 .verify(DigestRule::Required, &mut |finding| watcher.tell(Event::Found(finding)))?;
@@ -149,10 +153,12 @@ impl HistoryAccess {
             let database = ReplayedDatabase::build(&base.db(), &dir, purpose, |writer| {
                 summary = reader.visit(|revision, changes, so_far| {
                     writer.expect_compaction(so_far.compacted);
+                    observe_revision(&mut key_trend, revision, changes)?;
                     writer.append(revision, changes)
                 })?;
                 Ok(())
             })?;
+            summary.key_trend = Some(key_trend);
             match summary.joint.zip(sum_last_revision(&base)) {
                 Some(((of_history, segment), of_base)) if of_history != of_base => {
                     Err(HistoryError::Conflict {
@@ -231,6 +237,7 @@ fn finish_point(
         checked_at: checked.map(|range| range.last),
         warnings,
         etcd_version,
+        key_trend: summary.key_trend.expect("a replay counts the keys"),
         has_old_auth,
         cluster: cluster.cloned(),
     })

@@ -88,11 +88,21 @@ impl Source {
         load_identities: impl FnOnce() -> Identities,
         options: &ReadOptions,
     ) -> Result<ResolvedPoint, SourceError> {
+        Ok(self.choose(at, load_identities, options).await?.count_keys().await)
+    }
+
+    /// Like [`resolve`](Self::resolve), without counting the keys of a repository's point.
+    pub async fn choose(
+        self,
+        at: &RestorePoint,
+        load_identities: impl FnOnce() -> Identities,
+        options: &ReadOptions,
+    ) -> Result<ResolvedPoint, SourceError> {
         let loaded = match self {
             Self::Repository(repository, cluster) => {
-                let resolving =
-                    RepositoryPoint::resolve(repository, cluster, at, load_identities, options);
-                return Ok(ResolvedPoint::Repository(Box::new(resolving.await?)));
+                let choosing =
+                    RepositoryPoint::choose(repository, cluster, at, load_identities, options);
+                return Ok(ResolvedPoint::Repository(Box::new(choosing.await?)));
             }
             Self::External { location, rule, watcher } => {
                 let at = to_unnamed_point(at)?;

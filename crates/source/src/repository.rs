@@ -3,7 +3,9 @@
 use crate::{LoadedPoint, Notice, Notices, ReadOptions, resolved::Origin};
 use backup::{Watcher, fetch::fetch_backup_into};
 use codec::{CodecError, Identities};
-use history::{ChosenPoint, FetchedPoint, HistoryAccess, HistoryError, KeyLoss, RestorePoint};
+use history::{
+    ChosenPoint, FetchedPoint, HistoryAccess, HistoryError, KeyLoss, KeyTrend, RestorePoint,
+};
 use jiff::Timestamp;
 use repository::{ClusterName, Repository, RepositoryError};
 use snapshot::DigestRule;
@@ -38,30 +40,42 @@ impl RepositoryPoint {
         load_identities: impl FnOnce() -> Identities,
         options: &ReadOptions,
     ) -> Result<Self, HistoryError> {
-        let mut point = Self::choose(repository, cluster, at, load_identities, options).await?;
-        // The fetch reads the same data, and fails with the right advice if the fault lasts.
-        if let Err(error) = point.scan_history().await
-            && point.check_decryptable().is_ok()
-        {
-            let doubt = format!("cannot count the keys to check for a mass deletion: {error}");
-            point.notices.emit(Notice::Doubt(doubt));
-        }
-        if let Some(loss) = &point.key_loss {
-            point.notices.emit(Notice::KeyLoss(loss.clone()));
-        }
-        Ok(point)
+        let point = Self::choose(repository, cluster, at, load_identities, options).await?;
+        Ok(point.count_keys().await)
     }
 
-    async fn scan_history(&mut self) -> Result<(), HistoryError> {
-        let (trend, version) = self.access.scan_point(&self.chosen, 0).await?;
-        self.etcd_version = version;
-        let (keys, loss) = self.access.count_keys(&self.chosen, trend).await?;
-        (self.keys, self.key_loss) = (Some(keys), loss);
-        Ok(())
+    /// Reads the history of a chosen point to count its keys, and reports a key loss.
+    pub async fn count_keys(mut self) -> Self {
+        match self.access.scan_point(&self.chosen, 0).await {
+            Ok((trend, version)) => {
+                self.etcd_version = version;
+                self.check_key_loss(trend).await;
+            }
+            Err(error) => self.report_uncounted(&error),
+        }
+        self
+    }
+
+    async fn check_key_loss(&mut self, trend: KeyTrend) {
+        match self.access.count_keys(&self.chosen, trend).await {
+            Ok((keys, loss)) => (self.keys, self.key_loss) = (Some(keys), loss),
+            Err(error) => self.report_uncounted(&error),
+        }
+        if let Some(loss) = &self.key_loss {
+            self.notices.emit(Notice::KeyLoss(loss.clone()));
+        }
+    }
+
+    /// The fetch reads the same data, and fails with the right advice if the fault lasts.
+    fn report_uncounted(&self, error: &HistoryError) {
+        if self.check_decryptable().is_ok() {
+            let doubt = format!("cannot count the keys to check for a mass deletion: {error}");
+            self.notices.emit(Notice::Doubt(doubt));
+        }
     }
 
     /// Like [`resolve`](Self::resolve), without counting keys. This is for a pinned point that the
-    /// user has already reviewed.
+    /// user has already reviewed, or one that is counted later.
     pub async fn choose(
         repository: Repository,
         cluster: ClusterName,
@@ -143,6 +157,17 @@ impl RepositoryPoint {
         let fetched = self.access.fetch_point_to_restore(base, replay, &watcher).await?;
         drop(watcher);
         Ok(self.report_replay(fetched))
+    }
+
+    /// Like [`fetch_database`](Self::fetch_database) for a point whose keys are not counted yet.
+    /// The replay counts them, so the history is read only once.
+    pub async fn fetch_and_count(&self, watcher: Watcher) -> Result<LoadedPoint, HistoryError> {
+        let (base, replay) = (&self.chosen.backup.manifest, self.chosen.replay.as_ref());
+        let fetched = self.access.fetch_point_to_restore(base, replay, &watcher).await?;
+        drop(watcher);
+        let mut counted = self.clone();
+        counted.check_key_loss(fetched.key_trend).await;
+        Ok(counted.report_replay(fetched))
     }
 
     /// Decodes a point that replays no changes into an empty `file` in the directory `dir`.

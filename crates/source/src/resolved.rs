@@ -72,6 +72,14 @@ impl ResolvedPoint {
         }
     }
 
+    /// Counts the keys of a repository's point. The other sources do so while they are read.
+    pub async fn count_keys(self) -> Self {
+        match self {
+            Self::Repository(point) => Self::Repository(Box::new(point.count_keys().await)),
+            other => other,
+        }
+    }
+
     /// Fetches the point if necessary, with temporary files in `spool_dir`. `watch` is given the
     /// download size, or 0 if that is unknown, and returns the receiver of its progress.
     pub async fn load(

@@ -240,9 +240,10 @@ async fn resolve_with_files(
     let (path, identities) = source.local_backup().filter(|_| are_wanted).unzip();
     let file = path.and_then(|path| Some(find_backup_file(path).ok()?.0));
     let (identities, found) = (identities.cloned(), Arc::new(OnceLock::new()));
-    let watching = source.resolve_watched(|| watch_for_archive(file, found.clone()));
+    let watching = source.choose(|| watch_for_archive(file, found.clone()));
     let (point, identity_failure) = watching.await?;
     identity_failure.map_or(Ok(()), Err)?;
+    let point = point.count_keys().await;
     let mut files = found.get().cloned().zip(identities).map(|(archive, identities)| {
         let on_skipped = |skipped: &LeftOut| stderr_line!("warning: {skipped}");
         SourceFiles::Archive { archive, identities, on_skipped }

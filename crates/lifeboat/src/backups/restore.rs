@@ -12,7 +12,7 @@ use crate::{
     report::{Exit, Failure},
     restore_args::{NewClusterArgs, PlannedCluster},
     revision_bump::find_live_floor,
-    source_args::SourceArgs,
+    source_args::{SourceArgs, report_choice},
     undone::{UndoneLookup, UndoneSummary},
 };
 use backup::{Watcher, fetch::FetchError, include::check_absent_or_empty};
@@ -22,7 +22,7 @@ use jiff::Timestamp;
 use plan::Plan;
 use repository::{ClusterName, Manifest};
 use restore::{BUMP_AUTO, Room};
-use source::{FilesOfPoint, RepositoryPoint, RestoreRequest};
+use source::{FilesOfPoint, LoadedPoint, RepositoryPoint, RestoreRequest};
 use std::path::PathBuf;
 use units::is_relative_time;
 
@@ -78,6 +78,22 @@ fn name_next_backup(failure: Failure, chosen: &ChosenPoint) -> Failure {
     }
 }
 
+/// Runs a fetch with a progress bar.
+fn fetch_point<F: Future<Output = Result<LoadedPoint, HistoryError>>>(
+    context: &CommandContext,
+    chosen: &ChosenPoint,
+    interrupt: &Interrupt,
+    fetch: impl FnOnce(Watcher) -> F,
+) -> Result<LoadedPoint, Failure> {
+    context.block_on(interrupt.cut_short(async {
+        let watcher = Show::reading(chosen.backup.manifest.db.bytes).watcher();
+        fetch(watcher).await.map_err(|error| match error {
+            HistoryError::Fetch(error) => name_next_backup(error.into(), chosen),
+            error => error.into(),
+        })
+    }))
+}
+
 impl RestoreArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
         // Without a manifest, the members come from the flags, and are checked before any reading.
@@ -87,7 +103,11 @@ impl RestoreArgs {
         let spool = self.spool()?;
         let source = self.source_args.open(self.source.as_deref(), spool.clone())?;
         let interrupt = Interrupt::watch()?;
-        let (point, identity_failure) = context.block_on(interrupt.cut_short(source.resolve()))?;
+        let (point, identity_failure) = context.block_on(interrupt.cut_short(async {
+            let (point, identity_failure) = source.choose(|| Show::reading(0).watcher()).await?;
+            let is_deferred = point.in_repository().is_some_and(|it| self.replays_before_plan(it));
+            Ok((if is_deferred { point } else { point.count_keys().await }, identity_failure))
+        }))?;
         if let Some(point) = point.in_repository() {
             return self.restore_backup(context, point, identity_failure, &interrupt);
         }
@@ -98,6 +118,12 @@ impl RestoreArgs {
         let undone = self.undone_lookup(context, None);
         let floor = find_live_floor(context, self.source_args.repository.config.as_deref(), None)?;
         self.new_cluster.restore_loaded(context, point, pinned, floor, undone, &interrupt)
+    }
+
+    /// The plan shows the key count and the etcd version, which only the history has. A real
+    /// restore takes them from its replay, instead of reading the history twice.
+    fn replays_before_plan(&self, point: &RepositoryPoint) -> bool {
+        point.chosen.replays_changes() && !self.new_cluster.dry_run
     }
 
     fn margin(&self) -> u64 {
@@ -152,7 +178,14 @@ impl RestoreArgs {
             Some(lookup) => lookup.run(UndoneSearch::of_point(point), Some(interrupt))?,
             None => UndoneSummary::default(),
         };
-        let plan = Plan { args: self, point, planned: &planned, bump, rooms, undone };
+        let replayed = (self.replays_before_plan(point) && problems.is_empty())
+            .then(|| {
+                report_choice(point);
+                fetch_point(context, chosen, interrupt, |watcher| point.fetch_and_count(watcher))
+            })
+            .transpose()?;
+        let counted = replayed.as_ref().and_then(LoadedPoint::in_repository).unwrap_or(point);
+        let plan = Plan { args: self, point: counted, planned: &planned, bump, rooms, undone };
         plan.tell(context, &problems)?;
         files.note.iter().for_each(|note| info_line!("note: {note}"));
         let mut problems = problems.into_iter();
@@ -164,13 +197,8 @@ impl RestoreArgs {
         if self.new_cluster.dry_run && !chosen.replays_changes() {
             return Ok(());
         }
-        let loaded = context.block_on(interrupt.cut_short(async {
-            let watcher = Show::reading(manifest.db.bytes).watcher();
-            point.fetch_database(watcher).await.map_err(|error| match error {
-                HistoryError::Fetch(error) => name_next_backup(error.into(), chosen),
-                error => error.into(),
-            })
-        }))?;
+        let fetch = || fetch_point(context, chosen, interrupt, |it| point.fetch_database(it));
+        let loaded = replayed.map_or_else(fetch, Ok)?;
         if self.new_cluster.dry_run {
             return Ok(());
         }

@@ -1,4 +1,4 @@
-//! What a restore will do, told before anything is fetched.
+//! What a restore will do, printed before any data directory is built.
 
 use super::RestoreArgs;
 use crate::{
