@@ -454,7 +454,7 @@ cd "$(dirname "$0")/.." || exit
         /// Runs a text. Whatever it gives kubelet time for, it does at once.
         fn sh(&self, text: &str) -> bool {
             let bin = quote_path(&self.folder.path().join("bin"));
-            let text = text.replace("kubelet_has:-10", "kubelet_has:-0");
+            let text = text.replace("-ge 10 ] && {", "-ge 0 ] && {");
             sh_with(&format!("PATH={bin}:$PATH"), &text)
         }
 

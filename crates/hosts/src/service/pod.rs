@@ -10,7 +10,10 @@
 //! minutes. One that is restarted then knows nothing of the old pod, nor that this one has failed before.
 
 use super::ServiceScript;
-use crate::shell::{UPTIME, quote, quote_path, wait_while_doing};
+use crate::{
+    shell::{UPTIME, quote, quote_path, wait_while_doing},
+    spec::Service,
+};
 use serde::{Deserialize, Serialize};
 use std::path::Path;
 
@@ -21,6 +24,11 @@ const KUBELET_SECONDS: u32 = 10;
 const SETTLED_SECONDS: u32 = 5;
 /// How many seconds a container may take to end before it is killed. kubelet has the same default.
 const GRACE_SECONDS: u32 = 30;
+/// Replaces both waits for Kubernetes' own clients of etcd, which have nothing to save. Without
+/// etcd, an API server would use all of its grace period.
+const STATELESS_SECONDS: u32 = 1;
+/// The names of their containers.
+const STATELESS: [&str; 3] = ["kube-apiserver", "kube-controller-manager", "kube-scheduler"];
 /// How many bytes of a process's name the kernel keeps.
 const COMM_BYTES: usize = 15;
 /// The namespace of Kubernetes' own pods.
@@ -40,6 +48,10 @@ impl PodContainers {
     /// The usual names, for a manifest that was not read: one container, named as the file.
     pub(crate) fn from_file_name(file: String) -> Self {
         Self { namespace: KUBE_SYSTEM.to_owned(), names: vec![file] }
+    }
+
+    fn is_stateless(&self) -> bool {
+        self.names.iter().all(|name| STATELESS.contains(&name.as_str()))
     }
 
     /// Shell command: prints the ids of the running containers.
@@ -67,34 +79,47 @@ impl PodContainers {
 }
 
 impl ServiceScript<'_> {
-    /// Moves the manifest away, and waits until the pod has stopped.
-    pub(super) fn stop_pod(&self, manifest: &Path, seconds: u32) -> String {
-        let containers = self.pod_containers();
-        // If kubelet did not stop the first pod in time, it will not stop the others either.
-        let stop = format!(
-            "if [ $waited -ge ${{kubelet_has:-{KUBELET_SECONDS}}} ] && {}; then kubelet_has=0; crictl stop --timeout {GRACE_SECONDS} $({}) >/dev/null 2>&1 || true; fi",
-            containers.test_is_running(),
-            containers.list_ids()
-        );
+    /// Moves the manifest of a static pod away, so that kubelet starts to stop it. Several pods can
+    /// stop at the same time if this precedes each one's [`stop`](Self::stop).
+    pub fn begin_stop(&self) -> Option<String> {
+        let Service::StaticPod(manifest) = self.service else { return None };
+        Some(self.remove_manifest(manifest))
+    }
+
+    /// Sets `$removed` to the time at which the script has last removed a manifest.
+    fn remove_manifest(&self, manifest: &Path) -> String {
         format!(
             "mkdir -p {}/manifests\n\
              touch {}\n\
-             if [ -e {manifest} ]; then mv {manifest} {}; fi\n\
-             sync\n\
-             {}",
+             if [ -e {manifest} ]; then mv {manifest} {}; removed={UPTIME}; fi",
             self.run_dir,
             self.kubelet_restart_marker(),
             self.kept_manifest_path(),
+            manifest = quote_path(manifest),
+        )
+    }
+
+    /// Moves the manifest away, and waits until the pod has stopped.
+    pub(super) fn stop_pod(&self, manifest: &Path, seconds: u32) -> String {
+        let containers = self.pod_containers();
+        let (delay, grace) = match containers.is_stateless() {
+            true => (STATELESS_SECONDS, STATELESS_SECONDS),
+            false => (KUBELET_SECONDS, GRACE_SECONDS),
+        };
+        let (running, elapsed) = (containers.test_is_running(), format!("$(({UPTIME}-removed))"));
+        let stop = format!(
+            "if [ {elapsed} -ge {delay} ] && {running}; then crictl stop --timeout {grace} $({}) >/dev/null 2>&1 || true; fi",
+            containers.list_ids()
+        );
+        format!(
+            "{}\nremoved=${{removed:-{UPTIME}}}\nsync\n{}",
+            self.remove_manifest(manifest),
             wait_while_doing(
-                &format!(
-                    "[ $(({UPTIME}-begun)) -ge {SETTLED_SECONDS} ] && ! {}",
-                    containers.test_is_running()
-                ),
+                &format!("[ {elapsed} -ge {SETTLED_SECONDS} ] && ! {running}"),
                 seconds,
                 &format!("{} to stop", self.service.name()),
                 &stop
             ),
-            manifest = quote_path(manifest),
         )
     }
 

@@ -110,8 +110,11 @@ fn a_control_plane_whose_kubelet_reaches_no_api_server_is_recovered() {
         "touch {CUT_OFF}; systemctl restart kubelet; dd if=/dev/zero of={data_dir}/member/snap/db bs=4096 count=8 conv=notrunc status=none; \
          crictl stop --timeout 30 etcd"
     ));
+    let client_pids = || host.ssh("cat /run/containers/kube-*").stdout;
+    let before = client_pids();
     let run = scene.run().ok();
-    assert!(run.stderr.contains("waiting for kube-apiserver to stop, "), "{run}");
+    let after = client_pids();
+    assert!(after.lines().all(|pid| before.lines().all(|old| old != pid)), "{before}\n{after}");
     assert_eq!(running(), pods, "{run}");
     scene.assert_serves_backup();
     Run::of(

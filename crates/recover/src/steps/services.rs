@@ -43,7 +43,10 @@ impl StepBuilder<'_> {
                 self.clients_to_stop().map(|client| text(self.shell(&client.service))).collect();
             texts.join("\n")
         };
-        self.new_commands(check, each(&|shell| shell.stop()), each(&|shell| shell.start()))
+        let begin = |client: &ClientService| self.shell(&client.service).begin_stop();
+        let mut run: Vec<_> = self.clients_to_stop().filter_map(begin).collect();
+        run.push(each(&|shell| shell.stop()));
+        self.new_commands(check, run.join("\n"), each(&|shell| shell.start()))
     }
 
     pub(super) fn stop_etcd(&self) -> HostCommands {
