@@ -70,6 +70,9 @@ fn hosts_fetch_the_backup_themselves_and_keep_no_credentials() {
 
     // A program that is whole stays; one that is not is put there again.
     let programs: Vec<_> = scene.hosts.iter().map(program).collect();
+    // It is not sent if the host has the same build installed.
+    scene.hosts[1].ssh("cp /var/lib/lifeboat/bin/lifeboat-* /usr/local/bin/lifeboat");
+    scene.hosts[1].write_script("/usr/local/bin/zstd", "#!/bin/sh\ntouch /var/tmp/sent; exit 1\n");
     scene.hosts[1].ssh("echo >>/var/lib/lifeboat/bin/lifeboat-*");
     // The first to fetch is this machine, and the next a host.
     until_refused.store(2, Ordering::SeqCst);
@@ -81,6 +84,7 @@ fn hosts_fetch_the_backup_themselves_and_keep_no_credentials() {
     let again: Vec<_> = scene.hosts.iter().map(program).collect();
     assert_eq!((&again[0], &again[2]), (&programs[0], &programs[2]));
     assert!(again[1].1 == programs[1].1 && again[1].0 != programs[1].0, "{again:?}");
+    assert!(!scene.hosts[1].path("/var/tmp/sent").exists());
 
     // The download starts during the survey, and leaves no file if the run is refused.
     let files = || scene.state_dir.join("recover").read_dir().unwrap().count();

@@ -16,6 +16,7 @@ use hosts::{
 use jiff::Timestamp;
 use std::{
     collections::{BTreeMap, BTreeSet},
+    sync::OnceLock,
     time::Duration,
 };
 
@@ -33,6 +34,8 @@ pub struct Fleet {
     pub(super) patience: Option<Duration>,
     /// Variables and their values for hosts that fetch the backup by themselves.
     variables: Vec<(String, String)>,
+    /// The SHA-256 of the program that this process has already verified on every host.
+    pub(super) verified_agent: OnceLock<String>,
     _connections: SshConnections,
 }
 
@@ -53,6 +56,7 @@ impl Fleet {
             absent: BTreeSet::new(),
             patience: None,
             variables: Vec::new(),
+            verified_agent: OnceLock::new(),
             _connections: connections,
         })
     }

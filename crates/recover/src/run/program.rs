@@ -1,4 +1,5 @@
-//! Copies `lifeboat` to the hosts. It is larger than most compressed databases, so hosts that have `zstd` get it compressed.
+//! Copies `lifeboat` to the hosts. It is larger than most compressed databases, so a host that has
+//! the same build installed copies that, and one that has `zstd` gets it compressed.
 
 use super::{
     Fleet, RunError, run_all_or_fail,
@@ -7,14 +8,19 @@ use super::{
 use crate::plan::AgentProgram;
 use hosts::{
     quote, quote_path,
-    shell::ALREADY_DONE,
+    shell::{ALREADY_DONE, wrap_in_main},
     ssh::{HostError, RemoteHost},
     transfer::ProgramFile,
 };
+use std::fs;
 
 /// What a host prints if it can unpack the program.
 const HAS_ZSTD: &str = "lifeboat:zstd";
+/// What a host prints if its installed `lifeboat` has the size of the program.
+const HAS_INSTALLED: &str = "lifeboat:installed";
 
+/// Shell command: copies the installed `lifeboat` to `$part`. It does not run until its hash matches.
+const TAKE_INSTALLED: &str = r#"cat "$(command -v lifeboat)" >"$part" || true"#;
 /// Shell command: unpacks standard input to `$part`. Whatever fails here gives a wrong hash.
 const TAKE_COMPRESSED: &str = r#"zstd -dcq >"$part" || true"#;
 /// Shell command: writes standard input to `$part`.
@@ -27,7 +33,9 @@ impl Fleet {
         let parts = self.present_hosts().map(async |(host, remote)| {
             self.copy_program(remote, &file, &agent.sha256, &quote_path(&agent.path_on(host))).await
         });
-        run_all_or_fail("copy lifeboat to the hosts", parts).await.map(drop)
+        run_all_or_fail("copy lifeboat to the hosts", parts).await?;
+        self.verified_agent.get_or_init(|| agent.sha256.clone());
+        Ok(())
     }
 
     async fn copy_program(
@@ -39,15 +47,26 @@ impl Fleet {
     ) -> Result<(), HostError> {
         // The program computes its own hash, as that is much faster than `sha256sum` on most hosts. A damaged one fails to run, or
         // prints another hash.
+        let is_intact = match self.verified_agent.get() {
+            Some(verified) if verified == sha256 => "true".to_owned(),
+            _ => format!("[ \"$({to} recover digest {to} 2>/dev/null)\" = {} ]", quote(sha256)),
+        };
+        let bytes = fs::metadata(&file.path).map_or(0, |found| found.len());
         let look = format!(
             "set -u\n\
-             if [ -x {to} ] && [ \"$({to} recover digest {to} 2>/dev/null)\" = {} ]; then echo {ALREADY_DONE}; fi\n\
-             if command -v zstd >/dev/null; then echo {HAS_ZSTD}; fi\n",
-            quote(sha256)
+             if [ -x {to} ] && {is_intact}; then echo {ALREADY_DONE}; fi\n\
+             if [ \"$(stat -Lc %s \"$(command -v lifeboat)\" 2>/dev/null)\" = {bytes} ]; then echo {HAS_INSTALLED}; fi\n\
+             if command -v zstd >/dev/null; then echo {HAS_ZSTD}; fi\n"
         );
         let found = self.run_script(remote, &look).await?;
         if found.contains(ALREADY_DONE) {
             return Ok(());
+        }
+        if found.contains(HAS_INSTALLED) {
+            let copy = wrap_in_main(&install_command(TAKE_INSTALLED, to, sha256));
+            if self.run_script(remote, &copy).await?.contains(sha256) {
+                return Ok(());
+            }
         }
         if found.contains(HAS_ZSTD)
             && let Some(compressed) = file.compress_once().await
