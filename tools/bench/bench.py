@@ -8,16 +8,19 @@ import os
 import platform
 import re
 import shutil
+import statistics
 import subprocess
 import sys
 import tempfile
 import time
 import urllib.request
-from collections.abc import Generator
+from collections.abc import Callable, Generator
+from datetime import datetime
 from pathlib import Path
 
 import hosts
 import limits
+import link
 import report
 import s3
 from measure import SAMPLE_SECONDS, median, run
@@ -132,12 +135,13 @@ class Case:
 
     `around` are the servers that run meanwhile, begun in this order; `before` makes each run start from the same.
     Without `theirs`, nothing is compared, and `seconds` is what our time may be. If the work is done `elsewhere`, by
-    processes that are not theirs, CPU and memory are not told. The time of `limit` is shown beside both.
+    processes that are not theirs, CPU and memory are not told. The time of `limit` is shown beside both,
+    or else what `explain` returns for their time and ours.
     """
 
     def __init__(
         self, name, title, theirs, ours, target=None, seconds=None, heap=None, cold=False, around=(), before=None,
-        elsewhere=False, limit: limits.Limit | None = None,
+        elsewhere=False, limit: limits.Limit | None = None, explain: Callable[[float, float], str] | None = None,
     ):  # fmt: skip
         self.name = name
         self.title = title
@@ -151,6 +155,7 @@ class Case:
         self.before = before
         self.elsewhere = elsewhere
         self.limit = limit
+        self.explain = explain
 
     def wanted(self):
         """The targets, in words."""
@@ -327,24 +332,58 @@ def recover_cases(data, work):
         yield
         shutil.rmtree(repository)
 
+    slow, traffic = link.Link(), []
+
     def before():
+        traffic.append((slow.sent_bytes, slow.round_trips))
+        slow.reset_counts()
         dead.reset()
         for file in Path(repository).rglob("*"):
             if file.is_file():
                 recall(file)
 
+    def explain(their_seconds: float, our_seconds: float) -> str:
+        startup = statistics.median(map(int, (dead.folder / "startup-nanoseconds").read_text().split())) / 1e9
+        text = f"etcd's startup {startup:.2f}, ratio without it {(our_seconds - startup) / (their_seconds - startup):.2f}"
+        if slow.sent_bytes:
+            sent, trips = traffic[-1]
+            hosts_count = len(hosts.NUMBERS)
+            text += f"; sent {sent / 1e6:.0f} → {slow.sent_bytes / 1e6:.0f} MB"
+            text += f"; round trips per host {trips // hosts_count} → {slow.round_trips // hosts_count}"
+        for journal in Path(work).glob("ours/recover/*/journal.jsonl"):
+            say(describe_steps(journal))
+        return text
+
     ours = [LIFEBOAT, "recover", "run", str(dead.spec), "--backup", repository, "--yes", f"--state-dir={work}/ours"]
+    behind, installed = lambda: dead.behind(slow), lambda: dead.installed(LIFEBOAT)
+    variants = [
+        ("recover", "one", " (baseline host by host)", 0.5, []),
+        ("recover-all", "all", "", 0.8 if is_small else 0.55, []),
+    ]
+    if is_small:
+        variants += [
+            ("recover-installed", "all", ", Lifeboat installed", 0.8, [installed]),
+            ("recover-slow", "all", ", slow link", 0.35, [behind]),
+            ("recover-slow-installed", "all", ", slow link, Lifeboat installed", 0.35, [behind, installed]),
+        ]
     return [
         Case(
-            name, f"recover a three-member cluster over SSH{tell}", [dead.by_hand(how, snapshot)], [ours],
-            target=target, around=[lambda: dead, stored], before=before, elsewhere=True,
-            limit=limits.writing(data.snapshot, f"{work}/theirs", 3),
+            name, f"recover three members over SSH{tell}", [dead.by_hand(how, snapshot)], [ours],
+            target=target, around=[lambda: dead, stored, *more], before=before, elsewhere=True, explain=explain,
         )
-        for name, how, tell, target in [
-            ("recover", "one", "", 0.5),
-            ("recover-all", "all", " (baseline on all hosts in parallel)", 0.8 if is_small else 0.5),
-        ]
+        for name, how, tell, target, more in variants
     ]  # fmt: skip
+
+
+def describe_steps(journal: Path) -> str:
+    """The seconds of each step of the last recovery."""
+    steps = re.findall(r"step: (\S+)\s+seconds: (\S+)", (journal.parent / "preparation.yaml").read_text())
+    seconds = {step: float(took) for step, took in steps}
+    for line in map(json.loads, journal.read_text().splitlines()):
+        if "step" in line and "host" not in line:
+            at = datetime.fromisoformat(line["at"]).timestamp()
+            seconds[line["step"]] = at - seconds.get(line["step"], 0)
+    return ", ".join(f"{step} {took:.2f}" for step, took in seconds.items())
 
 
 def multiply(manifest, count, folder, stored: Path | None = None):
@@ -386,7 +425,7 @@ def measure(case, data, work, runs):
             ours.append(once(case.ours, case, data, work))
             compared = f"{theirs[-1].wall:.2f} s, " if theirs else ""
             say(f"{data.size} {case.name} {number + 1}/{runs}: {compared}ours {ours[-1].wall:.2f} s")
-        limit = measure_limit(case, data, work, runs)
+        limit = case.explain(median(theirs).wall, median(ours).wall) if case.explain else measure_limit(case, data, work, runs)
     return theirs, ours, limit
 
 

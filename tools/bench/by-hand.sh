@@ -32,5 +32,7 @@ on_each set_aside
 on_each copy
 on_each restore
 on_each start
+started=$(date +%s%N)
 until "$etcd/etcdctl" --endpoints "$endpoints" endpoint health; do sleep 0.2; done
+echo $(($(date +%s%N) - started)) >>"$folder/startup-nanoseconds"
 "$etcd/etcdctl" --endpoints "$endpoints" member list

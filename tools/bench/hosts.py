@@ -6,17 +6,22 @@ Everything of it is below one folder, and ends with the `with` block.
 import contextlib
 import json
 import os
+import shlex
 import shutil
 import signal
 import subprocess
 import time
 import urllib.request
+from collections.abc import Generator
 from pathlib import Path
+
+from link import Link
 
 ROOT = Path(__file__).resolve().parents[2]
 LOOPBACK = str(ROOT / "tools/loopback.sh")
 NUMBERS = (1, 2, 3)
 SSH_PORT, CLIENT_PORT, PEER_PORT = 19490, 19493, 19496  # and the next three of each
+RELAY_PORT = 19486
 QUOTA_BYTES = 8 << 30
 
 
@@ -47,6 +52,21 @@ class Hosts:
         self.kill()
         loopback("stop", self.folder)
         shutil.rmtree(self.folder)
+
+    @contextlib.contextmanager
+    def behind(self, link: Link) -> Generator[None, None, None]:
+        """Routes ssh through the link."""
+        ports = {RELAY_PORT + n: SSH_PORT + n for n in NUMBERS}
+        routes = "".join(f"Host h{n}\n  Port {RELAY_PORT + n}\n  HostKeyAlias [127.0.0.1]:{SSH_PORT + n}\n" for n in NUMBERS)
+        self.config.write_text(routes + self.config.read_text())
+        with link.relay(ports):
+            yield
+
+    @contextlib.contextmanager
+    def installed(self, lifeboat: str) -> Generator[None, None, None]:
+        """Puts the binary on the hosts' PATH, as on hosts that it protects."""
+        (self.folder / "home/.bashrc").write_text(f"PATH={shlex.quote(str(Path(lifeboat).parent))}:$PATH\n")
+        yield
 
     def die(self):
         """A cluster lives for a moment: what it leaves is what every run begins with."""
