@@ -2,6 +2,7 @@
 
 mod drills;
 mod errors;
+mod queue;
 mod requests;
 mod series;
 mod stalls;
@@ -16,6 +17,8 @@ use crate::{
 use errors::{OpenErrors, Work};
 use jiff::{SignedDuration, Timestamp};
 use jobs::{Failure, FailureReason, capture::CaptureSummary, verify::VerifyReport};
+use queue::QueueState;
+pub(crate) use queue::Waiter;
 use repository::{ClusterName, prune::PruneReport};
 use requests::Requests;
 use serde::Serialize;
@@ -106,6 +109,8 @@ pub struct PlaceStatus {
     is_store_rejecting: bool,
     #[serde(skip)]
     requests: Requests,
+    #[serde(skip)]
+    queue: QueueState,
     #[serde(skip)]
     settings: Arc<PlaceSettings>,
     #[serde(skip)]

@@ -17,7 +17,7 @@ mod verify;
 mod volumes;
 
 use crate::{
-    board::StatusBoard,
+    board::{StatusBoard, Waiter},
     hooks::{HookMessage, Hooks},
     jobs::{BackupOrder, BackupOutcome, BackupProgress, DaemonJobs, MadeBackup, TargetEnd},
 };
@@ -317,6 +317,9 @@ impl ClusterRunner {
             (access, self.wait_for_slot(&repositories, &progress).await)
         };
         let Some((_access, Some(permit))) = self.unless_stopped(turn).await else {
+            if self.is_stopped() {
+                repositories.iter().for_each(|it| board.leave_queue(cluster, it, Waiter::Backup));
+            }
             return RunnerStep::NotBegun;
         };
         repositories.retain(|name| {

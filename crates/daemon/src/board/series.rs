@@ -4,6 +4,7 @@ use super::{PlaceStatus, StatusBoard};
 use crate::metrics::PlaceLabels;
 use jiff::Timestamp;
 use jobs::scrape::{Scrape, Series};
+use status::FindingKind;
 
 type Places<'a> = Series<'a, PlaceLabels, PlaceStatus>;
 
@@ -29,6 +30,9 @@ fn add_verdict(each: &mut Places<'_>) {
         Some(it.verdict.as_ref()?.protected)
     });
     each.gauge("backup_stale", "1 if a successful backup is overdue", |it| Some(it.stale));
+    each.gauge("history_base_queued", "1 while the first base is in a queue that moves", |it| {
+        it.history.as_ref().map(|_| it.is_postponed(FindingKind::HistoryBehind))
+    });
     each.gauge("backup_revision_fell", "1 while the revision is below an earlier one", |it| {
         it.listed().and(Some(it.revision_fell.is_some()))
     });

@@ -182,3 +182,76 @@ fn a_store_is_listed_when_a_capture_finds_a_base_that_the_daemon_does_not_expect
         assert_eq!(board.take_survey_request(&prod, "disk"), is_listed, "{base}");
     }
 }
+
+#[test]
+fn a_missing_first_base_is_reported_unless_it_only_waits_in_a_queue_that_moves() {
+    use Waiter::{Backup, Base, CaptureStart};
+    let minute = |minute: i64| Timestamp::from_second(minute * 60).unwrap();
+    // From minute 4, the case applies. Reports are checked once a minute.
+    for (case, waiter, reported_at) in [
+        ("moves", Base, None),
+        ("moves", Backup, None),
+        ("stalls", Base, Some(6)),
+        ("stalls", Backup, Some(6)),
+        ("only starts move", Base, Some(6)),
+        ("hangs in its turn", Base, Some(7)),
+        ("queues again and again", Backup, Some(7)),
+        ("is cancelled", Backup, Some(6)),
+        ("base fails", Base, Some(4)),
+        ("backup fails", Backup, Some(4)),
+    ] {
+        let ((board, prod), other) = (board(), "other".parse().unwrap());
+        board.add_place(&other, "disk", hour(0));
+        let capture = |error: Option<&str>| {
+            let (recorded, error) = (Some(Default::default()), error.map(str::to_owned));
+            let summary = CaptureSummary { recorded, error, ..CaptureSummary::default() };
+            board.record_capture(&prod, "disk", Some(summary));
+        };
+        let take_turn = |cluster: &ClusterName, waiter| {
+            board.set_queued(cluster, "disk", waiter, true);
+            board.set_queued(cluster, "disk", waiter, false);
+        };
+        capture(None);
+        board.record_survey(&prod, "disk", &StoreSurvey::default());
+        board.set_queued(&prod, "disk", waiter, true);
+        let mut reports = Vec::new();
+        for now in 1..20 {
+            match (case, now) {
+                ("only starts move", 4..) => take_turn(&other, CaptureStart),
+                ("stalls", 4..) => {}
+                _ => take_turn(&other, Base),
+            }
+            match (case, now) {
+                ("hangs in its turn", 4) | ("queues again and again", 4..) => {
+                    take_turn(&prod, waiter)
+                }
+                ("is cancelled", 3) => board.leave_queue(&prod, "disk", waiter),
+                ("base fails", 4) => capture(Some("cannot create a base backup")),
+                ("backup fails", 4) => board.record_failure(&prod, "disk", &Failure::of_panic()),
+                _ => {}
+            }
+            board.judge(&prod, "disk", minute(now));
+            let news = board.take_news(&prod, "disk", minute(now));
+            reports.extend(news.iter().map(|it| (now, it.reason)));
+            assert!(board.is_unprotected(&prod, "disk"), "{case}");
+            let series = r#"lifeboat_history_base_queued{cluster="prod",repository="disk"} 1"#;
+            assert_eq!(board.render_metrics(minute(now)).contains(series), reports.is_empty());
+        }
+        let expected = reported_at.map(|at| vec![(at, Some("no_backup")), (at, Some("history"))]);
+        assert_eq!(reports, expected.unwrap_or_default(), "{case}");
+    }
+}
+
+#[test]
+fn a_queue_does_not_postpone_the_report_of_history_that_has_stopped() {
+    let (board, prod) = board();
+    let latest = Some(repository::history::DatedRevision { revision: Revision(7), time: hour(0) });
+    let recorded = Some(jobs::capture::RecordedHistory { latest, ..Default::default() });
+    board.record_capture(&prod, "disk", Some(CaptureSummary { recorded, ..Default::default() }));
+    board.record_survey(&prod, "disk", &survey_with_backup(hour(0)));
+    board.set_queued(&prod, "disk", Waiter::Base, true);
+    board.judge(&prod, "disk", hour(1));
+    let reasons =
+        Vec::from_iter(board.take_news(&prod, "disk", hour(1)).iter().map(|it| it.reason));
+    assert_eq!(reasons, [Some("history_behind"), Some("history")]);
+}

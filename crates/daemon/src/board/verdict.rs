@@ -87,11 +87,15 @@ impl StatusBoard {
             ..HookMessage::of_place(event, cluster, repository, now)
         };
         self.update(cluster, repository, |state| {
+            state.check_queue(now);
             let mut events = Vec::new();
             let findings = state.verdict.as_ref().map_or(&[][..], |verdict| &verdict.attention);
-            let known = findings.iter().map(|it| (it.kind, it.severity)).collect();
+            let known = findings.iter().map(|it| (it.kind, it.severity));
+            let known = known.filter(|it| state.announced.contains(it) || !state.is_postponed(it.0));
+            let known: Vec<_> = known.collect();
             let known = replace(&mut state.announced, known);
-            for finding in findings.iter().filter(|it| !known.contains(&(it.kind, it.severity))) {
+            let new = findings.iter().filter(|it| !known.contains(&(it.kind, it.severity)));
+            for finding in new.filter(|it| !state.is_postponed(it.kind)) {
                 let occasion = match finding.severity {
                     Severity::Problem => HookEvent::Problem,
                     Severity::Warning => HookEvent::Warning,
@@ -109,7 +113,8 @@ impl StatusBoard {
                 tracing::error!(%cluster, repository, longer_than, "backup overdue: no recent backup succeeded");
                 events.push(event(HookEvent::Stale, None));
             }
-            let is_behind = state.evidence.capture.is_current == Some(false);
+            let is_behind = state.evidence.capture.is_current == Some(false)
+                && (state.is_history_behind || !state.is_postponed(FindingKind::HistoryBehind));
             if !replace(&mut state.is_history_behind, is_behind) && is_behind {
                 tracing::error!(%cluster, repository, "history is lagging: the latest changes cannot be restored");
                 events.push(event(HookEvent::Stale, Some("history")));

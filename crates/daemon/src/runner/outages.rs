@@ -4,7 +4,7 @@
 //! exception is the probe of a queued backup, whose failure ends that attempt.
 
 use super::{ClusterRunner, RunnerContext, RunnerStep, catch_panic};
-use crate::jobs::BackupProgress;
+use crate::{board::Waiter, jobs::BackupProgress};
 use futures::future::join_all;
 use jobs::{Failure, FailureReason};
 use std::time::Duration;
@@ -66,11 +66,18 @@ impl ClusterRunner {
     async fn acquire_slot(&self, repositories: &[String]) -> Option<SemaphorePermit<'_>> {
         let RunnerContext { board, backups, clock, .. } = &*self.shared;
         let is_blocked = || repositories.iter().all(|it| board.check_stalls(it).is_err());
+        let set_queued = |is_queued| {
+            for repository in repositories {
+                board.set_queued(&self.plan.cluster, repository, Waiter::Backup, is_queued);
+            }
+        };
         loop {
             while is_blocked() {
                 clock.sleep(STALL_PAUSE).await;
             }
+            set_queued(true);
             let slot = backups.acquire().await.ok();
+            set_queued(false);
             if !is_blocked() {
                 return slot;
             }

@@ -2,6 +2,7 @@
 //! a new capture cannot start while the store or etcd is away.
 
 use crate::{
+    board::Waiter,
     jobs::CaptureUpdate,
     runner::{CaptureLink, RunnerContext},
 };
@@ -107,15 +108,21 @@ impl Captures {
             (shared.jobs.clone(), shared.board.clone(), shared.backups.clone());
         let (tried, has_tried) = watch::channel(false);
         let name = cluster.clone();
+        board.set_queued(&name, &settings.repository.name, Waiter::CaptureStart, true);
         let listener = move |repository: &str, update| match update {
             CaptureUpdate::NewRepository => board.record_new_repository(&name, repository),
             CaptureUpdate::State(summary) => {
                 if summary.has_started || summary.start_failure.is_some() {
                     tried.send_replace(true);
                 }
+                board.set_queued(&name, repository, Waiter::CaptureStart, false);
+                board.set_queued(&name, repository, Waiter::Base, summary.is_queued);
                 board.record_capture(&name, repository, Some(*summary));
             }
-            CaptureUpdate::Ended => board.record_capture(&name, repository, None),
+            CaptureUpdate::Ended => {
+                board.leave_queue(&name, repository, Waiter::Base);
+                board.record_capture(&name, repository, None);
+            }
         };
         let is_backup_pending = watch::Sender::new(true);
         let (wanted, unwanted) = oneshot::channel();

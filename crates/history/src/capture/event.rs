@@ -67,6 +67,8 @@ pub enum CaptureEvent {
     NoCachedHashes {
         version: String,
     },
+    /// Whether the capture is waiting for a backup slot.
+    Queued(bool),
     BaseMade {
         manifest: Box<Manifest>,
         reason: &'static str,
@@ -145,7 +147,10 @@ impl CaptureEvent {
 
     /// Whether it happens all the time, and so is for metrics rather than for a log.
     pub fn is_routine(&self) -> bool {
-        matches!(self, Self::Spooled { .. } | Self::Stored { .. } | Self::Surveyed(_))
+        matches!(
+            self,
+            Self::Spooled { .. } | Self::Stored { .. } | Self::Surveyed(_) | Self::Queued(_)
+        )
     }
 }
 
@@ -252,6 +257,8 @@ impl fmt::Display for CaptureEvent {
                 "created base backup {} at revision {}: {reason}",
                 manifest.id, manifest.etcd.revision
             ),
+            Self::Queued(true) => f.write_str("waiting for a backup slot"),
+            Self::Queued(false) => f.write_str("not waiting for a backup slot"),
             Self::Surveyed(status) => write!(f, "history has {} segments", status.segments),
             Self::Failed { activity, why, .. } => write!(f, "cannot {activity}: {why}"),
             Self::Recovered(activity) => write!(f, "can {activity} again"),

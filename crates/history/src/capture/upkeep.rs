@@ -108,7 +108,10 @@ impl<'c> Recording<'c> {
             let mut stored = self.capture.last_stored.subscribe();
             // Boxed, so that an idle capture does not hold the memory of a backup's future.
             let next = Box::pin(self.run_round(&mut surveyor, &mut state)).await?;
-            queued.take_if(|_| !matches!(next, NextRound::WithSlot));
+            if !matches!(next, NextRound::WithSlot) {
+                queued = None;
+                (self.capture.tell)(CaptureEvent::Queued(false));
+            }
             match next {
                 NextRound::Now => {}
                 NextRound::Soon => self.unless_ended(pause.wait()).await?,
@@ -249,7 +252,9 @@ impl<'c> Recording<'c> {
     fn try_take_slot(&self, slot: &mut Option<SemaphorePermit<'c>>) -> bool {
         let Some(slots) = &self.capture.job.backup_slots else { return true };
         *slot = slot.take().or_else(|| slots.try_acquire().ok());
-        slot.is_some() || slots.is_closed()
+        let may_start = slot.is_some() || slots.is_closed();
+        (self.capture.tell)(CaptureEvent::Queued(!may_start));
+        may_start
     }
 
     async fn survey_repository<'s>(

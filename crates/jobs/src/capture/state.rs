@@ -31,6 +31,9 @@ pub struct CaptureSummary {
     /// Whether the last upload or listing failed.
     #[serde(skip)]
     pub is_store_failing: bool,
+    /// Whether the capture is waiting for a backup slot.
+    #[serde(skip)]
+    pub is_queued: bool,
     /// How many base backups the capture has taken.
     #[serde(skip)]
     pub bases_made: u64,
@@ -108,6 +111,7 @@ pub(super) struct CaptureState {
     /// The endpoints whose watch has not failed since it was opened.
     watched: BTreeSet<String>,
     has_started: bool,
+    is_queued: bool,
     bases_made: u64,
 }
 
@@ -119,13 +123,14 @@ impl CaptureState {
     pub(super) fn record_event(&mut self, event: CaptureEvent, text: String) {
         match event {
             CaptureEvent::TimelineBegan(_) | CaptureEvent::Resumed { .. } => {
-                self.has_started = true;
+                (self.has_started, self.is_queued) = (true, false);
             }
             CaptureEvent::Watching { endpoint, .. } => {
                 (self.has_started, self.start_failure) = (true, None);
                 self.troubles.remove(&CaptureActivity::Watch(endpoint.to_string()));
                 self.watched.insert(endpoint.to_string());
             }
+            CaptureEvent::Queued(is_queued) => self.is_queued = is_queued,
             CaptureEvent::BaseMade { .. } => self.bases_made += 1,
             CaptureEvent::Spooled { spool_bytes } | CaptureEvent::SpoolFull { spool_bytes } => {
                 self.spool_bytes = spool_bytes;
@@ -169,6 +174,7 @@ impl CaptureState {
     }
 
     pub(super) fn forget_troubles(&mut self) {
+        self.is_queued = false;
         self.troubles.clear();
         self.watched.clear();
     }
@@ -227,6 +233,7 @@ impl CaptureState {
             is_store_failing: [CaptureActivity::Upload, CaptureActivity::List]
                 .iter()
                 .any(|activity| self.troubles.contains_key(activity)),
+            is_queued: self.is_queued,
             bases_made: self.bases_made,
             latest_base: self.listed.as_ref().and_then(|listed| {
                 listed.timelines.last()?.stretches.last()?.bases.last().copied()
