@@ -34,6 +34,7 @@ use std::{
     collections::BTreeMap,
     io::Write,
     path::Path,
+    pin::pin,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -43,6 +44,7 @@ use std::{
 use tokio::{
     sync::{Semaphore, mpsc, watch},
     task::{AbortHandle, JoinHandle},
+    time::{Instant, timeout},
 };
 
 /// How long hooks may go on when everything else has ended.
@@ -423,25 +425,29 @@ impl Daemon {
             );
         }
         // Captures end last, so that history does not pause while a backup finishes.
+        // Their wait for a turn is added to each timeout.
+        let (began, turns) = (Instant::now(), self.captures.longest_stop_wait());
+        let mut captures = pin!(self.captures.stop());
         let ended = async {
-            runners.clone().await;
-            self.captures.stop().await;
+            timeout(grace, runners.clone()).await?;
+            let left = grace.saturating_sub(began.elapsed());
+            timeout(left.saturating_add(turns), captures.as_mut()).await
         };
         let in_time = tokio::select! {
-            ended = tokio::time::timeout(grace, ended) => ended.is_ok(),
+            ended = ended => ended.is_ok(),
             () = signals.stop() => false,
         };
         if !in_time {
             tracing::warn!("jobs that are still running are abandoned");
             self.jobs.iter().for_each(|jobs| jobs.interrupt());
-            let cleanup = CLEANUP_GRACE.saturating_add(self.release_timeout);
-            let _ = tokio::time::timeout(cleanup, join(runners, self.captures.stop())).await;
+            let cleanup = (CLEANUP_GRACE + turns).saturating_add(self.release_timeout);
+            let _ = timeout(cleanup, join(runners, captures)).await;
         }
         for task in &self.aborts {
             task.abort();
         }
         let hooks = join_all(std::mem::take(&mut self.hooks));
-        if tokio::time::timeout(HOOKS_GRACE, hooks).await.is_err() {
+        if timeout(HOOKS_GRACE, hooks).await.is_err() {
             tracing::warn!("a hook was still running");
         }
         if let Some(http) = self.http {

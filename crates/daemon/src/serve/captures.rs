@@ -6,7 +6,7 @@ use crate::{
     jobs::CaptureUpdate,
     runner::{CaptureLink, RunnerContext},
 };
-use futures::FutureExt;
+use futures::{FutureExt, StreamExt, stream::FuturesUnordered};
 use repository::{ClusterName, retention::Policy};
 use settings::{
     ClientTls, ClusterSettings, HashMismatch, HistorySettings, RepositorySettings, Settings,
@@ -16,11 +16,21 @@ use std::{
     hash::{DefaultHasher, Hash, Hasher},
     path::PathBuf,
     sync::Arc,
+    time::Duration,
 };
 use tokio::{
     sync::{oneshot, watch},
     task::JoinHandle,
+    time::{Instant, timeout_at},
 };
+
+/// This many captures stop at once. Each sends final requests, including HashKV, and a thousand of
+/// those at once overload the host, or an etcd that they share.
+const STOP_BATCH: usize = 16;
+
+/// How long slow stops may delay the others: for each capture, and in total.
+const STOP_PAUSE: Duration = Duration::from_millis(20);
+const STOP_SPREAD_MAX: Duration = Duration::from_secs(20);
 
 /// Everything that a capture takes from the settings.
 #[derive(PartialEq)]
@@ -145,13 +155,71 @@ impl Captures {
         self.running.get(cluster).map(|capture| capture.link.clone())
     }
 
-    /// Stops all captures, and waits until they have stored what they recorded. It can be called
-    /// again if it was cancelled.
-    pub(super) async fn stop(&mut self) {
-        self.running.clear();
-        while let Some(mut task) = self.tasks.first_entry() {
-            let _ = task.get_mut().await;
-            task.remove();
+    /// The longest that [`stop`](Self::stop) keeps a capture waiting for its turn.
+    pub(super) fn longest_stop_wait(&self) -> Duration {
+        stop_spread(self.tasks.len())
+    }
+
+    /// Stops all captures, and waits until they have stored what they recorded.
+    pub(super) async fn stop(self) {
+        let Self { mut running, tasks } = self;
+        let captures = tasks.into_iter().map(|(cluster, task)| (running.remove(&cluster), task));
+        let captures = Vec::from_iter(captures);
+        stop_in_turn(captures).await;
+    }
+}
+
+fn stop_spread(captures: usize) -> Duration {
+    STOP_PAUSE.saturating_mul(captures.try_into().unwrap_or(u32::MAX)).min(STOP_SPREAD_MAX)
+}
+
+/// Stops each task by dropping its guard. A capture keeps recording until its turn, which comes
+/// when few others are stopping, or at its share of the spread if they hang.
+async fn stop_in_turn<G>(captures: Vec<(G, JoinHandle<()>)>) {
+    let count = u32::try_from(captures.len()).unwrap_or(u32::MAX);
+    let pause = stop_spread(captures.len()) / count.max(1);
+    let (mut stopping, mut due) = (FuturesUnordered::new(), Instant::now());
+    for (guard, task) in captures {
+        drop(guard);
+        stopping.push(task);
+        due += pause;
+        while stopping.len() >= STOP_BATCH && timeout_at(due, stopping.next()).await.is_ok() {}
+    }
+    while stopping.next().await.is_some() {}
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+    #[tokio::test(start_paused = true)]
+    async fn captures_stop_in_batches_and_hung_ones_delay_the_rest_by_a_bounded_time() {
+        // Captures, milliseconds for each stop, the most at once, and seconds for all at most.
+        for (count, millis, most, seconds) in [
+            (0, 0, 0, 0),
+            (16, 23_000, 16, 23),
+            (1000, 100, 16, 7),
+            (1000, 23_000, 1000, 43),
+            (5000, 23_000, 5000, 43),
+        ] {
+            let [active, peak, done] = [0; 3].map(|zero| Arc::new(AtomicUsize::new(zero)));
+            let captures = (0..count).map(|_| {
+                let (wanted, unwanted) = oneshot::channel::<()>();
+                let (active, peak, done) = (active.clone(), peak.clone(), done.clone());
+                let task = tokio::spawn(async move {
+                    let _ = unwanted.await;
+                    peak.fetch_max(active.fetch_add(1, Relaxed) + 1, Relaxed);
+                    tokio::time::sleep(Duration::from_millis(millis)).await;
+                    active.fetch_sub(1, Relaxed);
+                    done.fetch_add(1, Relaxed);
+                });
+                (wanted, task)
+            });
+            let began = Instant::now();
+            stop_in_turn(captures.collect()).await;
+            assert_eq!((done.load(Relaxed), peak.load(Relaxed)), (count, most));
+            assert!(began.elapsed().as_secs() <= seconds, "{count} of {millis} ms");
         }
     }
 }
