@@ -3,6 +3,7 @@
 #   env=$(tools/install.sh PART...) && eval "$env"
 # PART is a part of ./test (see ./test --help), or `test` for every server that a test can use.
 # ./demo requests `etcd`, `sshd`, `control-plane`, `console` and `compiler` separately.
+# ./bench adds `api-server` and `compiler` to `bench` when it needs them.
 #
 # Programs and servers are unpacked or built in the cache directory, ~/.cache/lifeboat, so no service
 # starts and several versions can coexist. System packages are listed before they are installed;
@@ -24,7 +25,7 @@ parts=("${@/#exhaustive/e2e}") # both need the same servers
 # wanted PART...: whether one of them was requested.
 wanted() { for part; do [[ " ${parts[*]} " != *" $part "* ]] || return 0; done; return 1; }
 
-known=' format lint unit features docs deny deploy e2e kube packages fuzz fresh old demo bench etcd sshd control-plane console compiler '
+known=' format lint unit features docs deny deploy e2e kube packages fuzz fresh old demo bench etcd sshd control-plane api-server console compiler '
 for part in "${parts[@]}"; do
   [[ $known = *" $part "* ]] || { say "unknown part '$part'; the parts are:${known% }"; exit 2; }
 done
@@ -66,7 +67,7 @@ apt_install() {
 }
 
 install_system_packages() {
-  if wanted lint unit features docs e2e kube packages fuzz old demo bench compiler; then
+  if wanted lint unit features docs e2e kube packages fuzz old demo compiler; then
     # Rust needs the C library's start files too, which gcc only recommends.
     [[ $(cc -print-file-name=Scrt1.o 2>/dev/null) = /* ]] || packages+=(gcc libc6-dev)
   fi
@@ -286,7 +287,7 @@ if wanted e2e; then
   put LIFEBOAT_CHROMIUM_LIBRARIES libraries_in "$LIFEBOAT_CHROMIUM"
 fi
 ! wanted deploy e2e old kube || put LIFEBOAT_HELM wheels helm
-if wanted deploy e2e old kube bench; then
+if wanted deploy e2e old kube api-server; then
   put LIFEBOAT_ETCD_3_7 built etcd-3.7
   put LIFEBOAT_KUBE_ASSETS kubernetes
   put LIFEBOAT_KUBECTL echo "$LIFEBOAT_KUBE_ASSETS/kubectl"

@@ -1,6 +1,7 @@
 """The bench of one daemon with many clusters; `./bench fleet` starts it. `make_section` has the method."""
 
 import argparse
+import collections
 import contextlib
 import itertools
 import json
@@ -62,13 +63,16 @@ class Daemon:
         tls = {"ca": f"{rig.folder}/ca.crt", "cert": f"{rig.folder}/tls.crt", "key": f"{rig.folder}/tls.key"}
         # The last scheduled backup was twelve hours ago.
         cron = f"0 {(time.gmtime().tm_hour + 12) % 24} * * *"
+        self.identity = rig.folder / "identity.txt"
+        subprocess.run(["age-keygen", "-o", self.identity], check=True, capture_output=True)
+        recipient = subprocess.check_output(["age-keygen", "-y", self.identity], text=True).strip()
         settings = {
             "defaults": {"tls": tls, "repositories": ["store"], "history": True},
             "clusters": [
                 {"name": f"c{n}", "endpoints": rig.tls_endpoints, "schedule": {"cron": cron, "catch-up": n % 2 == 0}}
                 for n in range(clusters)
             ],
-            "repositories": [{"name": "store", "url": url}],
+            "repositories": [{"name": "store", "url": url, "recipients": [recipient]}],
             "parallel-backups": PARALLEL_BACKUPS,
             "spool": str(rig.folder),
             "http": {"listen": self.origin.removeprefix("http://")},
@@ -112,6 +116,11 @@ def count_most_at_once(backups: list[dict[str, dict[str, str]]]) -> int:
     return max(itertools.accumulate(step for _, step in sorted(edges)))
 
 
+def generalize_message(line: str) -> str:
+    """Omits the time, the cluster, and the numbers that differ between reports of one failure."""
+    return re.sub(r"\b\d+\b", "N", re.sub(r"^\d\S+ +| cluster=\S+", "", line))
+
+
 def measure_daemon(rig: Rig, daemon: Daemon, clusters: int, seconds: int) -> dict[str, str]:
     writer = rig.start_writer(PUTS_PER_SECOND, 2 * PATIENCE_SECONDS)
     ready = daemon.time_until(lambda: len(daemon.read_restorable_times()) == clusters, pause=1 + clusters / 200)
@@ -127,11 +136,11 @@ def measure_daemon(rig: Rig, daemon: Daemon, clusters: int, seconds: int) -> dic
     rig.ask_etcd("put", "last", "write")
     daemon.process.terminate()
     stopped = daemon.time_until(lambda: daemon.process.poll() == 0)
-    failures = re.findall(r".*(?:cannot |failed|abandoned|not stored).*", daemon.read_log())
+    failures = re.findall(r".*(?:cannot |failed|abandoned|not stored|timed out|needs attention).*", daemon.read_log())
+    for message, count in collections.Counter(map(generalize_message, failures)).most_common():
+        say(f"fleet: {count} times: {message}")
     lagging = [line for line in failures if "history is lagging" in line]
     failures = [line for line in failures if line not in lagging]
-    for line in failures[:5]:
-        say(line)
     return {
         "threads, peak": f"{daemon.peaks['Threads']}",
         "open files, peak": f"{daemon.peaks['files']:,}",
@@ -155,7 +164,7 @@ def run_fleet(clusters: int, options: argparse.Namespace) -> dict[str, str]:
         daemon = Daemon(rig, clusters, url, cleanup.enter_context(enforce_limits(not options.smoke)))
         cleanup.callback(kill_all, [daemon.process])
         figures = measure_daemon(rig, daemon, clusters, 1 if options.smoke else 60)
-        rig.repository = [f"--repo={url}", f"--cluster=c{clusters - 1}"]
+        rig.repository = [f"--repo={url}", f"--cluster=c{clusters - 1}", f"--identity={daemon.identity}"]
         if rig.restore_point("latest")[1] != rig.read_live_revision():
             raise SystemExit("the restored cluster lacks its last write")
         backups = json.loads(subprocess.check_output([LIFEBOAT, "list", "--json", "--quiet", f"--repo={url}"]))["backups"]
@@ -182,14 +191,16 @@ def make_section(table: str, store: str) -> str:
 - **Clusters**: one real three-member etcd cluster stands behind all names. Each name has its own
   mTLS connections to it, and its own backups and history. It starts with {KEYS} values of 1,000 bytes
   and gets {PUTS_PER_SECOND} put per second. Half of the names start with a catch-up backup, and the others with
-  a base taken by their capture. Settings are the defaults (`parallel-backups: {PARALLEL_BACKUPS}`), without encryption.
+  a base taken by their capture. Settings are the defaults (`parallel-backups: {PARALLEL_BACKUPS}`).
+  Backups and history are encrypted to an age recipient; the daemon has no private key.
 - **Limits** are read from the shipped unit and enforced without systemd, by cgroups (which requires
   root) and rlimits: `TasksMax={UNIT["TasksMax"]}`, `MemoryMax={UNIT["MemoryMax"]}`, `LimitNOFILE={UNIT["LimitNOFILE"]}` and
   `MemoryHigh={UNIT["MemoryHigh"]}`, which is a hard limit on cgroup v1.
 - **Steady state** is the minute after the last base. At its end, the latest restorable points are read
-  from the metrics; segments are uploaded every 10 s. After the shutdown, one cluster is restored, and
+  from the metrics; segments are uploaded every 10 s. After the shutdown, one cluster is restored with the key, and
   must have the last write.
-- **Lagging** is logged for each cluster that waits more than two minutes for its first base.
+- **Lagging** is logged for each cluster that cannot restore its latest changes for two minutes, unless
+  its first base is waiting in a queue that moves.
 """
 
 
