@@ -190,6 +190,14 @@ tests:
     values: 0x30
   - series: lifeboat_history_segment_age_seconds{cluster="never", repository="r"}
     values: 10x30
+  - series: lifeboat_history_base_queued{cluster="never", repository="r"}
+    values: 0x30
+  - series: lifeboat_history_recoverable_until_timestamp_seconds{cluster="queued", repository="r"}
+    values: 0x30
+  - series: lifeboat_history_segment_age_seconds{cluster="queued", repository="r"}
+    values: 10x30
+  - series: lifeboat_history_base_queued{cluster="queued", repository="r"}
+    values: 1x30
   - series: lifeboat_history_recoverable_until_timestamp_seconds{cluster="stopped", repository="r"}
     values: 0+60x10 600x20
   - series: lifeboat_history_segment_age_seconds{cluster="stopped", repository="r"}

@@ -190,7 +190,9 @@ groups:
         --cluster` to find the member that differs, and replace it instead of repairing it.
   - alert: LifeboatHistoryBehind
     # The timestamp is 0 if capture never started or history has no base, so this also fires then.
-    expr: time() - lifeboat_history_recoverable_until_timestamp_seconds > lifeboat_history_segment_age_seconds + 120
+    expr: |
+      time() - lifeboat_history_recoverable_until_timestamp_seconds > lifeboat_history_segment_age_seconds + 120
+        unless lifeboat_history_base_queued == 1
     for: 5m
     labels: {severity: critical}
     annotations:
