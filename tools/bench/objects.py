@@ -5,6 +5,7 @@ import collections
 import hashlib
 import json
 import os
+import re
 import shutil
 import statistics
 import subprocess
@@ -14,6 +15,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import report
+import s3
 from bench import (
     CACHE,
     ETCD,
@@ -30,10 +32,13 @@ from bench import (
     say,
     spread,
 )
-from measure import median, run
+from measure import Sample, median, run
 
 SECTION = "Inspecting and comparing backups"
 HEADINGS = ["objects", "file, MB", "operation", "goal", "time, s", "baseline, s", "speed-up", "runs", "min–max, s", "CPU, s", "heap, MiB"]
+SERIES_HEADINGS = ["objects", "command", "without a cache, s", "with a cache, s", "speed-up", "goal"]
+SCALING_HEADINGS = ["command", "objects", "time, s", "ten times the objects, s", "ratio", "heap, MiB"]
+GROUPS = ["files", "series", "scaling"]
 FIXTURE = ROOT / "fixtures/kubernetes/1.34/snapshot.db.zst"
 # The goals are set for this number of objects.
 GOAL_OBJECTS = 100_000
@@ -52,14 +57,14 @@ class Case:
     theirs: list[str] | None = None
 
 
-def make_snapshots(objects: int, work: Path, files: int = 3) -> tuple[Path, Path]:
-    """Returns a snapshot, and a later one of the same cluster. Requires disk space for `files` of that size."""
+def make_snapshots(objects: int, work: Path, files: int = 3, changes: tuple[str, ...] = ("--changed",)) -> tuple[Path, Path]:
+    """Returns a snapshot, and a later one with the `changes` of `testbed pods`. Requires disk space for `files` of that size."""
     needed, free = files * objects * FILE_BYTES_PER_OBJECT, shutil.disk_usage(work).free
     if free < needed:
         raise SystemExit(f"{objects:,} objects need {needed / 1e9:.0f} GB in {work}, but {free / 1e9:.0f} GB are free")
     fixture, before, after = work / "fixture.db", work / "before.db", work / "after.db"
     run(["zstd", "-q", "-d", str(FIXTURE), "-o", str(fixture)])
-    for snapshot, flags in [(before, []), (after, ["--changed"])]:
+    for snapshot, flags in [(before, ()), (after, changes)]:
         run([TESTBED, "pods", str(fixture), str(snapshot), f"--count={objects}", *flags])
         with snapshot.open("r+b") as file:
             file.write(hashlib.file_digest(file, "sha256").digest())
@@ -70,24 +75,32 @@ def list_cases(before: Path, after: Path) -> list[Case]:
     source, prefix = ["--from", str(before)], f"/registry/pods/{NAMESPACE}/"
     heap = "heap ≤ 128 MiB"
     get = ["inspect", "get", f"pod/{POD}", "-n", NAMESPACE, *source]
+    cached = [*get, f"--cache-dir={before.parent / 'cache'}"]
     return [
-        Case("read one object", f"≥ 10×, {heap}", get, ["get", prefix + POD]),
+        Case("read one object", heap, get, ["get", prefix + POD]),
         Case("list one namespace", f"≤ 1 s, {heap}", ["inspect", "ls", "-n", NAMESPACE, *source], ["get", prefix, "--prefix", "--keys-only"]),
         Case("diff two snapshots", f"≤ 2 s, {heap}", ["diff", *source, "--against", str(after)]),
+        Case("read one object, second command with `--cache-dir`", f"≥ 10×, {heap}", cached, ["get", prefix + POD]),
         Case("read one object, `--skip-hash-check`", "", [*get, "--skip-hash-check"], ["get", prefix + POD]),
         Case("verify, decoding every object", "", ["snapshot", "verify", str(before)]),
     ]
 
 
+def read_output(command: list[str]) -> str:
+    done = subprocess.run(command, check=False, capture_output=True, text=True)
+    if done.returncode != 0:
+        raise SystemExit(f"{' '.join(command)}\nended with {done.returncode}:\n{done.stderr}")
+    return done.stdout
+
+
 def check_results(cases: list[Case], objects: int) -> None:
     """A fast command with a wrong result must not get into the table."""
-    get, listing, diff = (
-        subprocess.run([LIFEBOAT, *case.ours], check=True, stdout=subprocess.PIPE, text=True).stdout for case in cases[:3]
-    )
+    # The first of the two cached commands fills the cache.
+    get, listing, diff, *cached = (read_output([LIFEBOAT, *case.ours]) for case in [*cases[:4], cases[3]])
     changes = collections.Counter(line.split()[0] for line in diff.splitlines() if "web-68fc55b6b9-" in line)
     steps = objects // 100
     expected = {"modified": steps, "removed": steps - steps // 2, "added": steps // 2}
-    if POD not in get or listing.count("web-68fc55b6b9-") != PODS_PER_NAMESPACE or changes != expected:
+    if POD not in get or cached != [get, get] or listing.count("web-68fc55b6b9-") != PODS_PER_NAMESPACE or changes != expected:
         raise SystemExit(f"unexpected results; the diff has {json.dumps(changes)}, and should have {json.dumps(expected)}")
 
 
@@ -139,25 +152,131 @@ def measure(objects: int, runs: int) -> list[list[str]]:
     return rows
 
 
+def make_repository(repository: str, objects: int, work: Path, changes: tuple[str, ...]) -> tuple[list[str], str]:
+    """Stores two encrypted backups. Returns the flags that read them, and the name of the earlier one."""
+    say(f"storing two backups of {objects:,} objects")
+    identity = str(work / "identity.txt")
+    run(["age-keygen", "-o", identity])
+    recipient = read_output(["age-keygen", "-y", identity]).strip()
+    place = [f"--repo={repository}", "--cluster=bench"]
+    for snapshot in make_snapshots(objects, work, files=5, changes=changes):
+        run([LIFEBOAT, "backup", *place, f"--recipient={recipient}", f"--from-file={snapshot}", f"--spool-dir={work}"])
+        snapshot.unlink()
+    earlier = min(re.findall(r"\b\d{10,}-\S+", read_output([LIFEBOAT, "list", *place])))
+    return [*place, f"--identity={identity}"], earlier
+
+
+def list_series(source: list[str], earlier: str, work: Path) -> dict[str, list[str]]:
+    """The commands that find and restore a deleted namespace. None needs a live cluster."""
+    source = [*source, f"--spool-dir={work}"]
+    undelete = ["undelete", f"namespace/{NAMESPACE}", "--dry-run", f"--as-manifests={work / 'manifests'}"]
+    return {
+        "`inspect deleted`": [LIFEBOAT, "inspect", "deleted", *source],
+        "`diff`": [LIFEBOAT, "diff", *source, f"--at={earlier}", "--against=latest"],
+        "`kubectl get pods`": [LIFEBOAT, "kubectl", *source, f"--at={earlier}", "--", "get", "pods", "-n", NAMESPACE, "-o", "name"],
+        "`undelete --dry-run`": [LIFEBOAT, *undelete, *source],
+    }
+
+
+def measure_series(objects: int, runs: int) -> list[list[str]]:
+    with tempfile.TemporaryDirectory(dir=CACHE, prefix="work-") as directory, s3.Store(Path(directory) / "s3") as store:
+        work = Path(directory)
+        source, earlier = make_repository(store.url("series"), objects, work, ("--deleted", "--compacted"))
+        series, cache = list_series(source, earlier, work), work / "cache"
+        times: dict[tuple[str, bool], list[float]] = collections.defaultdict(list)
+        outputs: dict[str, list[str]] = {}
+        for number in range(runs):
+            for is_cached in (False, True):
+                shutil.rmtree(cache, ignore_errors=True)
+                os.sync()
+                for title, command in series.items():
+                    began = time.perf_counter()
+                    output = read_output(["env", f"LIFEBOAT_CACHE_DIR={cache if is_cached else ''}", *command])
+                    times[title, is_cached].append(time.perf_counter() - began)
+                    # Ages change between runs.
+                    names = re.findall(r"team-\d+|web-68fc55b6b9-\d+", output)
+                    if not names or outputs.setdefault(title, names) != names:
+                        raise SystemExit(f"unexpected output of {title}:\n{output[:2000]}")
+                total = sum(times[title, is_cached][-1] for title in series)
+                times["all four", is_cached].append(total)
+                say(f"{objects:,} objects, series {'with' if is_cached else 'without'} a cache {number + 1}/{runs}: {total:.2f} s")
+    rows = []
+    for title in [*series, "all four"]:
+        plain, cached = (statistics.median(times[title, is_cached]) for is_cached in (False, True))
+        goal = "≥ 3×" if title not in series and objects == GOAL_OBJECTS else ""
+        rows.append([f"{objects:,}", title, f"{plain:.2f}", f"**{cached:.2f}**", f"{plain / cached:.1f}×", goal])
+    return rows
+
+
+def time_outage_commands(objects: int) -> dict[str, Sample]:
+    with tempfile.TemporaryDirectory(dir=CACHE, prefix="work-") as directory:
+        work = Path(directory)
+        source, earlier = make_repository(str(work / "repository"), objects, work, ("--deleted",))
+        spooled, data = [*source, f"--spool-dir={work}"], str(work / "restored")
+        undelete = ["undelete", "--since=24h", "--dry-run", f"--as-manifests={work / 'manifests'}"]
+        commands = {
+            "`list`": [LIFEBOAT, "list", source[0]],
+            "`status`": [LIFEBOAT, "status", source[0]],
+            "`inspect ls`": [LIFEBOAT, "inspect", "ls", *spooled],
+            "`inspect get`": [LIFEBOAT, "inspect", "get", f"pod/{POD}", "-n", NAMESPACE, f"--at={earlier}", *spooled],
+            **list_series(source, earlier, work),
+            "`undelete --since --dry-run`": [LIFEBOAT, *undelete, *spooled],
+            "`log`": ["env", f"LIFEBOAT_SPOOL_DIR={work}", LIFEBOAT, "log", "newest", *source],
+            "`export`": [LIFEBOAT, "export", str(work / "exported.db"), *spooled],
+            "`restore`": [LIFEBOAT, "restore", f"--data-dir={data}", *spooled],
+            "`repair --dry-run`": [LIFEBOAT, "repair", data, "--dry-run"],
+        }
+        samples = {}
+        for title, command in commands.items():
+            os.sync()
+            samples[title] = run(command)
+            say(f"{objects:,} objects, {title}: {samples[title].wall:.2f} s")
+        return samples
+
+
+def measure_scaling(objects: int) -> list[list[str]]:
+    fewer = max(objects // 10, PODS_PER_NAMESPACE)
+    small, large = time_outage_commands(fewer), time_outage_commands(10 * fewer)
+    return [
+        [title, f"{fewer:,}", f"{small[title].wall:.2f}", f"{it.wall:.2f}", f"**{it.wall / small[title].wall:.1f}**", f"{it.heap:.0f}"]
+        for title, it in large.items()
+    ]
+
+
 def format_table(rows: list[list[str]], headings: list[str] = HEADINGS) -> str:
     return "\n".join("| " + " | ".join(line) + " |" for line in [headings, ["---"] * len(headings), *rows])
 
 
-def renew_rows(rows: list[list[str]]) -> list[list[str]]:
-    """Merges new rows into those of the page. Rows of another machine are dropped."""
-    text = report.read_section(SECTION)
-    lines = [line[2:-2].split(" | ") for line in text.splitlines() if line.startswith("| ")]
-    earlier = lines[2:] if machine() in text and lines[:1] == [HEADINGS] else []
-    by_title = {(cells[0], cells[2]): cells for cells in [*earlier, *rows]}
-    return sorted(by_title.values(), key=lambda cells: int(cells[0].replace(",", "")))
+def renew_table(rows: list[list[str]], headings: list[str]) -> str:
+    """Replaces the page's rows of the sizes that were measured. Rows of another machine are dropped."""
+    text, size = report.read_section(SECTION), headings.index("objects")
+    table = text.partition(format_table([], headings))[2].split("\n\n")[0] if machine() in text else ""
+    earlier = [line[2:-2].split(" | ") for line in table.splitlines() if line.startswith("| ")]
+    kept = [cells for cells in earlier if all(cells[size] != row[size] for row in rows)]
+    return format_table(sorted([*kept, *rows], key=lambda cells: int(cells[size].replace(",", ""))), headings)
 
 
-def make_section(rows: list[list[str]]) -> str:
+def make_section(rows: dict[str, list[list[str]]]) -> str:
     return f"""`./bench inspect` measures `lifeboat inspect get`, `lifeboat inspect ls` and
 [`lifeboat diff`](../restore/diff.md) on snapshot files. `./bench inspect --objects 1000000` adds the
-larger size, and needs {3 * FILE_BYTES_PER_OBJECT / 1e3:.0f} GB of disk space. Values are medians of alternating runs.
+larger size, and needs {5 * FILE_BYTES_PER_OBJECT / 1e3:.0f} GB of disk space. Values are medians of alternating runs.
 
-{format_table(renew_rows(rows))}
+{renew_table(rows["files"], HEADINGS)}
+
+### A series of commands from S3
+
+The commands run in this order on an encrypted repository in SeaweedFS on 127.0.0.1. It has two
+backups, and a tenth of the namespaces were deleted and compacted between them. The cache
+(`--cache-dir`) starts empty. `undelete` plans one namespace with `--as-manifests`, which needs no cluster.
+
+{renew_table(rows["series"], SERIES_HEADINGS)}
+
+### Outage commands at ten times the size
+
+Each command runs once, without a cache, on an encrypted repository in a directory. A tenth of the
+namespaces were deleted. A ratio of up to about 10 is linear. `repair` checks an intact directory.
+
+{renew_table(rows["scaling"], SCALING_HEADINGS)}
 
 ### Environment and method for inspection
 
@@ -166,7 +285,8 @@ larger size, and needs {3 * FILE_BYTES_PER_OBJECT / 1e3:.0f} GB of disk space. V
 - **Objects** are copies of the Pods in the Kubernetes 1.34 fixture, with distinct names, {PODS_PER_NAMESPACE} per
   namespace. The files are uncompressed and in the page cache. Each run is a new process.
 - **Checksum**: each command computes the SHA-256 of the whole file, unless `--skip-hash-check` is
-  passed. This is the only check that detects a damaged value.
+  passed. This is the only check that detects a damaged value. With `--cache-dir`, later commands
+  compare a CRC-64 of the verified file instead.
 - **Baseline**: `etcdutl snapshot restore`, starting etcd until it is healthy (polled every 0.1 s),
   and `etcdctl get`. It prints keys and protobuf, not decoded objects.
 - **Diff**: in the second snapshot, 1% of the Pods are modified, 0.5% are deleted and 0.5% are new.
@@ -178,6 +298,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(prog="./bench inspect")
     parser.add_argument("--objects", type=lambda text: [int(n) for n in text.split(",")], default=[GOAL_OBJECTS], metavar="NUMBER,...")
     parser.add_argument("--runs", type=int, default=5, metavar="NUMBER")
+    parser.add_argument("--only", type=lambda text: text.split(","), default=GROUPS, metavar=",".join(GROUPS))
     parser.add_argument("--no-write", action="store_true", help="do not update docs/reference/performance.md")
     parser.add_argument("--smoke", action="store_true", help="one small run that writes nothing")
     options = parser.parse_args()
@@ -185,13 +306,24 @@ def main() -> None:
         options.objects, options.runs, options.no_write = [1_000], 1, True
     if any(objects < 200 or objects % PODS_PER_NAMESPACE for objects in options.objects):
         parser.error(f"--objects must be multiples of {PODS_PER_NAMESPACE}, and at least 200")
+    if not set(options.only) <= set(GROUPS):
+        parser.error(f"--only accepts {', '.join(GROUPS)}")
     CACHE.mkdir(parents=True, exist_ok=True)
-    rows = []
+    os.environ.update(s3.ENVIRONMENT, PATH=f"{Path(os.environ['LIFEBOAT_KUBECTL']).parent}:{os.environ['PATH']}")
+    os.environ.pop("LIFEBOAT_CACHE_DIR", None)
+    rows: dict[str, list[list[str]]] = {group: [] for group in GROUPS}
     for objects in options.objects:
-        rows += measure(objects, options.runs)
+        if "files" in options.only:
+            rows["files"] += measure(objects, options.runs)
+        if "series" in options.only:
+            rows["series"] += measure_series(objects, options.runs)
+        if "scaling" in options.only:
+            rows["scaling"] += measure_scaling(objects)
         if not options.no_write:
             report.write_section(SECTION, make_section(rows))
-    print(format_table(rows))
+    for group, headings in zip(GROUPS, [HEADINGS, SERIES_HEADINGS, SCALING_HEADINGS], strict=True):
+        if rows[group]:
+            print(format_table(rows[group], headings), end="\n\n")
 
 
 if __name__ == "__main__":

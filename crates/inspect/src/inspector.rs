@@ -4,7 +4,7 @@ use crate::{InspectError, View, keyring::choose_keyring};
 use backup::{Watcher, fetch::From as Location};
 use codec::Identities;
 use history::{ChainError, HistoryError, RestorePoint};
-use source::{KeyView, Notice, ReadOptions, RepositoryPoint, Source, SourceError};
+use source::{KeyView, Notice, PointCache, ReadOptions, RepositoryPoint, Source, SourceError};
 use std::sync::Arc;
 
 /// A source that can be opened at any number of points.
@@ -20,6 +20,8 @@ pub struct Inspector {
     pub watch: Arc<dyn Fn(u64) -> Watcher + Send + Sync>,
     /// The API server's etcd prefix. By default it is detected.
     pub etcd_prefix: Option<String>,
+    /// Keeps verified points for later commands. By default, nothing is kept.
+    pub cache: PointCache,
 }
 
 impl Inspector {
@@ -61,17 +63,16 @@ impl Inspector {
             Source::Repository(repository, cluster) => {
                 let point =
                     RepositoryPoint::choose(repository, cluster, at, identities, options).await?;
-                point.fetch_database((self.watch)(point.chosen.backup.manifest.db.bytes)).await?
+                let (keys, point) =
+                    self.cache.open_point(point, |bytes| (self.watch)(bytes)).await?;
+                return Ok((keys, Some(point)));
             }
             source => {
                 let resolved = source.resolve(at, identities, options).await?;
                 resolved.load(&options.spool_dir, |bytes| (self.watch)(bytes)).await?
             }
         };
-        let point = loaded.in_repository().cloned();
         let mut on_finding = |finding| options.notices.emit(Notice::Damage(finding));
-        let keys = KeyView::open(loaded.snapshot, loaded.rule, &mut on_finding)?;
-        point.iter().try_for_each(|point| point.compare_snapshot(keys.snapshot()))?;
-        Ok((keys, point))
+        Ok((self.cache.open_snapshot(loaded.snapshot, loaded.rule, &mut on_finding)?, None))
     }
 }

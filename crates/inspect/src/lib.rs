@@ -5,7 +5,8 @@
 //! ```
 //!
 //! **Invariant:** keys and object names are available without an encryption key.
-//! **Invariant:** nothing is printed or written here, except temporary files.
+//! **Invariant:** nothing is printed or written here, except temporary files and the cache
+//! that the user has asked for.
 
 mod diff;
 mod error;

@@ -44,6 +44,7 @@ impl Inspector {
         let (identities, watch) = (self.identities.clone(), self.watch.clone());
         Past::open(&self.source, (keys, point), identities, &self.options, watch, max_downloads)
             .await
+            .map(|past| past.with_cache(self.cache.clone()))
     }
 
     async fn find_in_later_backup(

@@ -20,7 +20,7 @@ use crate::{
     finding::Finding,
     kine,
     status::Status,
-    survey::{Depth, Survey, survey},
+    survey::{Depth, Survey, SurveyTotals, resurvey, survey},
 };
 use advice::{Advice, Explain, FailureKind, advise};
 use bolt::{Db, Mapped};
@@ -249,6 +249,19 @@ impl Snapshot<Fetched> {
         }
         let survey = self.survey(Depth::Records, on_finding)?;
         Ok(self.into_state(Verified { survey, digests: digests.into() }))
+    }
+
+    /// Skips verification. The caller must have checked that these are the bytes of a snapshot that
+    /// was verified earlier, and had these `totals`.
+    pub fn assume_verified(
+        self,
+        totals: SurveyTotals,
+    ) -> Result<Snapshot<Verified>, SnapshotError> {
+        let survey = resurvey(&self.db(&mut drop)?, totals);
+        let Some(survey) = survey else {
+            return Err(SnapshotError::Damaged { path: self.path, findings: 1 });
+        };
+        Ok(self.into_state(Verified { survey, digests: OnceLock::new() }))
     }
 
     /// The same file, with digests that whoever wrote it has computed over just these bytes: they are

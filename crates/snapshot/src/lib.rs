@@ -28,4 +28,4 @@ pub use save::{
     FileSums, Progress, SaveError, SaveEvent, Saved, save, save_to_file, save_to_writer,
 };
 pub use status::Status;
-pub use survey::{BucketCount, Depth, Survey, survey};
+pub use survey::{BucketCount, Depth, Survey, SurveyTotals, survey};

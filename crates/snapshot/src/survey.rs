@@ -55,7 +55,17 @@ pub struct BucketCount {
     pub pairs: u64,
 }
 
+/// What only a complete walk finds: the status hash, the numbers of pages and of records, and the
+/// last record's revision.
+pub type SurveyTotals = (u32, u64, u64, Option<(i64, i64)>);
+
 impl Survey {
+    /// What is needed to reopen the snapshot without a walk.
+    pub fn totals(&self) -> SurveyTotals {
+        let newest = self.newest.map(|revision| (revision.main, revision.sub));
+        (self.status_hash, self.pages, self.pairs_in(bucket::KEY), newest)
+    }
+
     /// Pairs in all buckets: `totalKey` of etcd 3.4 and 3.5.
     pub fn pairs(&self) -> u64 {
         self.buckets.iter().map(|bucket| bucket.pairs).sum()
@@ -97,6 +107,42 @@ pub fn survey(db: &Db<'_>, depth: Depth, on_finding: &mut dyn FnMut(Finding)) ->
     })
 }
 
+/// Rebuilds an earlier survey of the same bytes, without reading bucket `key`.
+pub(crate) fn resurvey(db: &Db<'_>, totals: SurveyTotals) -> Option<Survey> {
+    let (status_hash, pages, records, newest) = totals;
+    let newest = newest.map(|(main, sub)| RecordRevision { main, sub });
+    let mut on_finding = |_: Finding| {};
+    std::thread::scope(|scope| {
+        let mut surveyor = Surveyor {
+            depth: Depth::Tree,
+            compacted: 1,
+            on_finding: &mut on_finding,
+            survey: Survey::default(),
+            hash: HashThread::begin(scope),
+            within: Within::Other,
+            last_key: None,
+            previous: RecordRevision { main: 1, sub: 0 },
+        };
+        for stored in db.buckets() {
+            let stored = stored.ok()?;
+            surveyor.within = Within::of(stored.name());
+            let mut pairs = 0;
+            if surveyor.within == Within::Key {
+                pairs = records;
+            } else {
+                for pair in stored.iter() {
+                    let (key, value) = pair.ok()?;
+                    surveyor.small_value(key, value).ok()?;
+                    pairs += 1;
+                }
+            }
+            let name = String::from_utf8_lossy(stored.name()).into_owned();
+            surveyor.survey.buckets.push(BucketCount { name, pairs });
+        }
+        Some(Survey { status_hash, pages, newest, ..surveyor.finish() })
+    })
+}
+
 /// The compact revision, 1 at least, which the walk would only learn after bucket `key`. What cannot be
 /// read here is reported by the walk.
 fn compact_revision(db: &Db<'_>) -> i64 {
@@ -122,6 +168,21 @@ enum Within {
     Other,
 }
 
+impl Within {
+    fn of(name: &[u8]) -> Self {
+        match name {
+            bucket::KEY => Self::Key,
+            bucket::META => Self::Meta,
+            bucket::LEASE => Self::Lease,
+            bucket::MEMBERS => Self::Members,
+            bucket::ALARM => Self::Alarm,
+            bucket::AUTH => Self::Auth,
+            bucket::CLUSTER => Self::Cluster,
+            _ => Self::Other,
+        }
+    }
+}
+
 struct Surveyor<'scope, 'a, 'f> {
     depth: Depth,
     compacted: i64,
@@ -144,17 +205,7 @@ impl<'scope, 'a: 'scope> Visitor<'a> for Surveyor<'scope, 'a, '_> {
             self.found(Finding::NestedBucket { name: name.clone() });
         }
         self.survey.buckets.push(BucketCount { name, pairs: 0 });
-        self.within = match start.name {
-            _ if start.depth > 0 => Within::Other,
-            bucket::KEY => Within::Key,
-            bucket::META => Within::Meta,
-            bucket::LEASE => Within::Lease,
-            bucket::MEMBERS => Within::Members,
-            bucket::ALARM => Within::Alarm,
-            bucket::AUTH => Within::Auth,
-            bucket::CLUSTER => Within::Cluster,
-            _ => Within::Other,
-        };
+        self.within = if start.depth > 0 { Within::Other } else { Within::of(start.name) };
         ControlFlow::Continue(())
     }
 

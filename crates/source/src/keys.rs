@@ -64,6 +64,24 @@ impl KeyView {
         Ok(Self { snapshot: Arc::new(snapshot.prove(rule, on_finding)?), revision, index })
     }
 
+    /// Reopens a snapshot with the result of `encode_index` for its latest revision.
+    pub(crate) fn with_index(snapshot: Snapshot<Verified>, encoded: &[u8]) -> Self {
+        let (words, _) = encoded.as_chunks::<8>();
+        let decode = |[offset, len]: &[[u8; 8]; 2]| Entry {
+            offset: usize::try_from(u64::from_le_bytes(*offset)).expect(WALKED),
+            len: u32::try_from(u64::from_le_bytes(*len)).expect(WALKED),
+            is_deletion: false,
+        };
+        let index: Vec<Entry> = words.as_chunks::<2>().0.iter().map(decode).collect();
+        let revision = snapshot.survey().revision();
+        Self { snapshot: Arc::new(snapshot), revision, index: Arc::new(index) }
+    }
+
+    pub(crate) fn encode_index(&self) -> Vec<u8> {
+        let words = self.index.iter().flat_map(|entry| [entry.offset as u64, u64::from(entry.len)]);
+        words.flat_map(u64::to_le_bytes).collect()
+    }
+
     /// Returns the keys of the same snapshot at another revision, which it must not have compacted.
     pub fn at_revision(&self, revision: Revision) -> Result<Self, SourceError> {
         let first = self.compact_revision().max(Revision::FIRST);
@@ -222,5 +240,15 @@ mod tests {
             assert_eq!(view.read(&batched).collect::<Vec<_>>(), expected);
         }
         assert!(view.at_revision(view.revision.saturating_add(1)).is_err());
+    }
+
+    #[test]
+    fn a_reopened_view_has_the_same_keys_and_survey() {
+        let open = || Snapshot::open(Path::new("../../fixtures/3.5.16/final.db")).unwrap();
+        let view = KeyView::open(open(), DigestRule::Required, &mut |_| panic!()).unwrap();
+        let snapshot = open().assume_verified(view.snapshot.survey().totals()).unwrap();
+        let reopened = KeyView::with_index(snapshot, &view.encode_index());
+        assert_eq!(reopened.snapshot.survey(), view.snapshot.survey());
+        assert!(reopened.range(b"").eq(view.range(b"")));
     }
 }

@@ -10,6 +10,7 @@
 //! differ. A snapshot that differs from its manifest is not restored. Nothing is printed here.
 
 mod bump;
+mod cache;
 mod check;
 mod data_dir;
 mod encryption;
@@ -27,6 +28,7 @@ mod restoring;
 
 pub use self::repository::RepositoryPoint;
 pub use bump::{LowBump, RequestedBump, query_live_floor};
+pub use cache::PointCache;
 pub use check::CheckedPoint;
 pub use encryption::{EncryptedValues, KeyDependency, KeyLocation};
 pub use error::SourceError;

@@ -14,7 +14,9 @@ mod stored;
 pub use period::{PastPoint, Period};
 pub use stored::find_later_backup;
 
-use crate::{KeyView, Notice, Notices, ReadOptions, RepositoryPoint, Source, SourceError};
+use crate::{
+    KeyView, Notice, Notices, PointCache, ReadOptions, RepositoryPoint, Source, SourceError,
+};
 use advice::{Explain, FailureKind};
 use backup::{
     Watcher,
@@ -53,6 +55,7 @@ pub struct Past {
     identities: LoadIdentities,
     options: ReadOptions,
     watch: Watch,
+    cache: PointCache,
 }
 
 impl Past {
@@ -83,7 +86,13 @@ impl Past {
             identities,
             options: options.clone(),
             watch,
+            cache: PointCache::default(),
         })
+    }
+
+    /// Reads the earlier snapshots through a cache.
+    pub fn with_cache(self, cache: PointCache) -> Self {
+        Self { cache, ..self }
     }
 
     /// Until when the starting point is known to have been current.
@@ -237,12 +246,23 @@ impl Past {
         self.downloads_left -= 1;
         let (snapshot, rule) = match &self.stored[at].location {
             Location::Snapshot { from, rule, bytes } => {
+                let manifest = match from {
+                    SnapshotLocation::Backup { manifest, .. } => Some(&**manifest),
+                    _ => None,
+                };
+                if let Some(keys) = manifest.and_then(|it| self.cache.find_backup(it)) {
+                    return Ok(keys);
+                }
                 let (dir, watcher) = (&self.options.spool_dir, (self.watch)(*bytes));
-                let is_plain = matches!(from, SnapshotLocation::Backup { manifest, .. }
-                    if manifest.encryption.is_none());
+                let is_plain = manifest.is_some_and(|it| it.encryption.is_none());
                 let identities = if is_plain { Identities::none() } else { (self.identities)() };
                 let fetched = fetch(from, &identities, dir, &watcher).await;
-                (fetched.map_err(HistoryError::from)?, *rule)
+                drop(watcher);
+                let snapshot = fetched.map_err(HistoryError::from)?;
+                if let Some(manifest) = manifest {
+                    return self.cache.open_backup(manifest, snapshot);
+                }
+                (snapshot, *rule)
             }
             Location::DataDir(member) => {
                 let at = Some(HistoryPoint::Revision(last));
@@ -252,7 +272,7 @@ impl Past {
                 (loaded.snapshot, loaded.rule)
             }
         };
-        KeyView::open(snapshot, rule, &mut drop)
+        self.cache.open_snapshot(snapshot, rule, &mut drop)
     }
 
     fn skip_unreadable(

@@ -28,6 +28,12 @@ pub(crate) struct Pods {
     /// Then modify 1% of them, delete 0.5% and create as many
     #[arg(long)]
     changed: bool,
+    /// Then delete every tenth namespace with its Pods
+    #[arg(long, conflicts_with = "changed")]
+    deleted: bool,
+    /// Then compact, so that only an earlier backup has the deleted objects
+    #[arg(long, requires = "deleted")]
+    compacted: bool,
 }
 
 impl Pods {
@@ -36,15 +42,27 @@ impl Pods {
         let db = Db::open(&bytes)?;
         let mut file = BufWriter::with_capacity(1 << 20, File::create(&self.output)?);
         let mut builder = Builder::new(&mut file, Options::default())?;
+        let mut last = RecordRevision { main: 0, sub: 0 };
         for source in db.buckets() {
             let source = source?;
             builder.begin_bucket(source.name())?;
-            for pair in source.iter() {
-                let (key, value) = pair?;
+            let compaction = last.encode();
+            let mut pairs = source.iter().collect::<Result<BTreeMap<&[u8], &[u8]>, _>>()?;
+            if self.compacted && source.name() == bucket::META {
+                pairs.insert(b"finishedCompactRev", &compaction[..]);
+                pairs.insert(b"scheduledCompactRev", &compaction[..]);
+            }
+            for (key, value) in pairs {
                 builder.put(key, value)?;
             }
             if source.name() == bucket::KEY {
-                self.append(&source, &mut |key, kv| Ok(builder.put(&key.encode(), &kv.encode())?))?;
+                self.append(&source, &mut |key, kv| {
+                    last = key.revision;
+                    if self.compacted && is_in_deleted_namespace(kv.key) {
+                        return Ok(());
+                    }
+                    Ok(builder.put(&key.encode(), &kv.encode())?)
+                })?;
             }
             builder.end_bucket()?;
         }
@@ -104,6 +122,17 @@ impl Pods {
             let (key, value) = make_pod(number)?;
             write(&key, &value, None)?;
         }
+        if self.deleted {
+            for number in (0..namespaces).step_by(10) {
+                for pod in (number..self.count).step_by(namespaces) {
+                    write(&make_pod(pod)?.0, &[], None)?;
+                }
+                write(&format!("/registry/namespaces/team-{number:05}"), &[], None)?;
+            }
+            // A compaction keeps this record, so the last one has the database's revision.
+            let value = edit_metadata(namespace, &[1], &nest(1, b"later"))?;
+            write("/registry/namespaces/later", &value, None)?;
+        }
         if !self.changed {
             return Ok(());
         }
@@ -124,6 +153,10 @@ impl Pods {
         }
         Ok(())
     }
+}
+
+fn is_in_deleted_namespace(key: &[u8]) -> bool {
+    key.split(|byte| *byte == b'/').any(|part| part.starts_with(b"team-") && part.ends_with(b"0"))
 }
 
 /// Removes fields from a stored object's metadata, and appends encoded ones.

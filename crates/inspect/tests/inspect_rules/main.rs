@@ -148,6 +148,7 @@ fn inspector(source: Source, query: &str) -> Inspector {
         identities: Arc::new(Identities::none),
         watch: Arc::new(|_| Watcher::none()),
         etcd_prefix: flag(query, "--etcd-prefix").map(Into::into),
+        cache: source::PointCache::default(),
     }
 }
 

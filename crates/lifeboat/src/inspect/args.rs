@@ -9,10 +9,20 @@ use crate::{
 use history::RestorePoint;
 use inspect::{Inspector, Selection, View};
 use kube_objects::LabelSelector;
+use source::PointCache;
 use std::{
     ffi::OsString,
+    io::IsTerminal,
     path::{Path, PathBuf},
+    sync::Mutex,
+    time::{Duration, Instant},
 };
+
+/// The cache is suggested if opening a point takes longer.
+const SLOW_OPEN: Duration = Duration::from_secs(3);
+
+/// When the source was opened without a cache. The first reported view takes it.
+static OPENED_UNCACHED: Mutex<Option<Instant>> = Mutex::new(None);
 
 /// A source, a point, and what is needed to read its objects.
 #[derive(Debug, clap::Args)]
@@ -28,6 +38,10 @@ pub(crate) struct ViewArgs {
     /// Temporary directory [default: $TMPDIR] [env: LIFEBOAT_SPOOL_DIR]
     #[arg(long, value_name = "DIR")]
     spool_dir: Option<PathBuf>,
+
+    /// Keep decrypted backups here for reuse [env: LIFEBOAT_CACHE_DIR]
+    #[arg(long, value_name = "DIR")]
+    cache_dir: Option<PathBuf>,
 
     #[command(flatten)]
     pub(crate) source_args: SourceArgs,
@@ -96,7 +110,15 @@ impl ViewArgs {
     pub(crate) async fn inspector(&self) -> Result<Inspector, Failure> {
         let spool = spool_dir(self.spool_dir.as_ref(), &self.source_args.repository)?;
         let source = self.source_args.open(self.from.as_deref(), spool)?;
-        source.into_inspector(self.etcd_prefix.clone()).await
+        let mut inspector = source.into_inspector(self.etcd_prefix.clone()).await?;
+        let variable = || std::env::var_os("LIFEBOAT_CACHE_DIR").map(PathBuf::from);
+        match self.cache_dir.clone().or_else(variable).filter(|it| !it.as_os_str().is_empty()) {
+            Some(directory) => {
+                inspector.cache = PointCache::new(&directory, inspector.options.notices.clone());
+            }
+            None => *OPENED_UNCACHED.lock().expect("nothing panics") = Some(Instant::now()),
+        }
+        Ok(inspector)
     }
 
     /// Opens the source at `--at`, and reports which point was used.
@@ -113,6 +135,13 @@ impl ViewArgs {
 /// Prints which point of a repository a view shows.
 pub(crate) fn report_view(view: &View) {
     let Some(point) = view.point() else { return };
+    let opened = OPENED_UNCACHED.lock().expect("nothing panics").take();
+    if opened.is_some_and(|it| it.elapsed() > SLOW_OPEN) && std::io::stderr().is_terminal() {
+        info_line!(
+            "note: to speed up the next commands, set LIFEBOAT_CACHE_DIR to a directory; it keeps \
+             decrypted data on disk until you delete it"
+        );
+    }
     if view.revision() != point.chosen.revision() {
         return info_line!("using revision {} of {}", view.revision(), point.chosen.backup.id());
     }

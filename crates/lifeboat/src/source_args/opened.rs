@@ -13,7 +13,7 @@ use inspect::Inspector;
 use kube_encryption::Keyring;
 use repository::{ClusterName, Repository};
 use snapshot::DigestRule;
-use source::{ReadOptions, ResolvedPoint, Source};
+use source::{PointCache, ReadOptions, ResolvedPoint, Source};
 use std::{
     path::{Path, PathBuf},
     sync::{Arc, LazyLock},
@@ -135,6 +135,7 @@ impl OpenedSource {
             identities: Arc::new(move || Identities::clone(&identities)),
             watch: Arc::new(|bytes| Show::reading(bytes).watcher()),
             etcd_prefix,
+            cache: PointCache::default(),
         })
     }
 }

@@ -91,6 +91,7 @@ pub(super) async fn inspector(
         identities: Arc::new(move || identities.clone()),
         watch: Arc::new(watch),
         etcd_prefix: scope.console.options.etcd_prefix.clone(),
+        cache: source::PointCache::default(),
     };
     Ok((inspector, warnings))
 }

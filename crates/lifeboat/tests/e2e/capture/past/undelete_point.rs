@@ -39,6 +39,7 @@ fn choose_with(cluster: &Cluster, target: &str, is_consulted: bool) -> (i64, Str
             identities: Arc::new(codec::Identities::none),
             watch: Arc::new(|_| backup::Watcher::none()),
             etcd_prefix: None,
+            cache: source::PointCache::default(),
         };
         let chosen = undelete::choose_view(&inspector, &selection, find_lost).await.unwrap();
         assert_eq!(
