@@ -162,7 +162,7 @@ def make_repository(repository: str, objects: int, work: Path, changes: tuple[st
     for snapshot in make_snapshots(objects, work, files=5, changes=changes):
         run([LIFEBOAT, "backup", *place, f"--recipient={recipient}", f"--from-file={snapshot}", f"--spool-dir={work}"])
         snapshot.unlink()
-    earlier = min(re.findall(r"\b\d{10,}-\S+", read_output([LIFEBOAT, "list", *place])))
+    earlier = min(re.findall(r"\b\d{20}-\w+", read_output([LIFEBOAT, "list", *place])))
     return [*place, f"--identity={identity}"], earlier
 
 
@@ -213,7 +213,7 @@ def time_outage_commands(objects: int) -> dict[str, Sample]:
         work = Path(directory)
         source, earlier = make_repository(str(work / "repository"), objects, work, ("--deleted",))
         spooled, data = [*source, f"--spool-dir={work}"], str(work / "restored")
-        undelete = ["undelete", "--since=24h", "--dry-run", f"--as-manifests={work / 'manifests'}"]
+        undelete = ["undelete", f"--since={earlier}", "--dry-run", f"--as-manifests={work / 'manifests'}"]
         commands = {
             "`list`": [LIFEBOAT, "list", source[0]],
             "`status`": [LIFEBOAT, "status", source[0]],
