@@ -80,7 +80,7 @@ impl HistoryAccess {
         if time > last_live {
             return Ok(Presence { timeline, before: Some(last_live), after: None, is_live: false });
         }
-        let mut names: Vec<_> = timeline.segments.iter().map(|segment| segment.name).collect();
+        let mut names: Vec<_> = timeline.segments.iter().map(|segment| &segment.name).collect();
         names.sort_by_key(|name| name.until);
         let at = names.partition_point(|name| name.until < time);
         let near = names.iter().skip(at.saturating_sub(NEIGHBOURS)).take(2 * NEIGHBOURS + 1);

@@ -124,14 +124,17 @@ pub trait StoreBackend: Send + Sync + 'static {
     ) -> Result<Option<Vec<StoredObject>>, StoreError> {
         Ok(None)
     }
-    /// As [`list`](Self::list), for a caller that knows where the pages of a long list will end: `page_ends` are sorted paths,
-    /// which need not exist. Most buckets are asked for several pages at once then.
-    async fn list_by_pages(
+    /// Passes the objects of [`list`](Self::list) to `visit`, in any order and possibly twice. A
+    /// bucket does not keep them in memory. `page_ends` are sorted paths, which need not exist; most
+    /// buckets list the ranges between them concurrently.
+    async fn visit_by_pages(
         &self,
         prefix: &str,
         _page_ends: &[String],
-    ) -> Result<Vec<StoredObject>, StoreError> {
-        self.list(prefix).await
+        visit: &(dyn Fn(StoredObject) + Sync),
+    ) -> Result<(), StoreError> {
+        self.list(prefix).await?.into_iter().for_each(visit);
+        Ok(())
     }
     /// Names of the folders directly below `prefix`, sorted, without the `/`. Some stores still
     /// name one whose last object is gone.
@@ -250,6 +253,21 @@ impl Store {
     /// Returns true for a directory, whose requests cost no money.
     pub fn is_directory(&self) -> bool {
         self.url().starts_with("file:")
+    }
+
+    /// Collects the objects of [`StoreBackend::visit_by_pages`], in the order of their paths.
+    pub async fn list_by_pages(
+        &self,
+        prefix: &str,
+        page_ends: &[String],
+    ) -> Result<Vec<StoredObject>, StoreError> {
+        let objects = std::sync::Mutex::new(Vec::<StoredObject>::new());
+        let add = |object: StoredObject| objects.lock().expect("a push cannot panic").push(object);
+        self.visit_by_pages(prefix, page_ends, &add).await?;
+        let mut objects = objects.into_inner().expect("a push cannot panic");
+        objects.sort_by(|a, b| a.path.cmp(&b.path));
+        objects.dedup_by(|a, b| a.path == b.path);
+        Ok(objects)
     }
 }
 

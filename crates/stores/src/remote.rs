@@ -201,13 +201,14 @@ impl StoreBackend for BucketStore {
         self.unless_silent(at, self.shared.list_page(prefix, after, count)).await
     }
 
-    async fn list_by_pages(
+    async fn visit_by_pages(
         &self,
         prefix: &str,
         page_ends: &[String],
-    ) -> Result<Vec<StoredObject>, StoreError> {
+        visit: &(dyn Fn(StoredObject) + Sync),
+    ) -> Result<(), StoreError> {
         let at = self.shared.at(StoreOperation::List, prefix);
-        self.unless_silent(at, self.shared.list_by_pages(prefix, page_ends)).await
+        self.unless_silent(at, self.shared.visit_by_pages(prefix, page_ends, visit)).await
     }
 
     async fn folders(&self, prefix: &str) -> Result<Vec<String>, StoreError> {

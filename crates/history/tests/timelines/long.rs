@@ -125,6 +125,37 @@ async fn a_partial_listing_leads_to_the_same_point() {
     scene.compare(&points).await;
 }
 
+/// A bisection would miss these segments: their neighbours and all backups have ordinary times.
+#[tokio::test]
+async fn one_distant_segment_with_a_wrong_clock_puts_a_time_in_doubt() {
+    let (scene, id) = Scene::long().await;
+    (3000..3010).for_each(|after| _ = scene.put(id, after..after + 1, minute(after + 1)));
+    let points = [time(minute(1850))];
+    let plain = describe(&scene.access, &points[0]).await;
+    assert!(plain.contains("is_exact: true") && plain.ends_with("[]"), "{plain}");
+    for (revisions, dated) in [(100..101, 2500), (3000..3001, 1700)] {
+        let name = scene.put(id, revisions, minute(dated));
+        scene.compare(&points).await;
+        let doubted = describe(&scene.access, &points[0]).await;
+        assert!(doubted.contains("is_exact: false") && doubted.contains("clock"), "{doubted}");
+        std::fs::remove_file(scene.folder.path().join(name.path(&scene.access.cluster))).unwrap();
+    }
+}
+
+#[tokio::test]
+async fn a_time_lists_the_history_only_once() {
+    let scene = Scene::new().await;
+    let id = scene.begin("a", minute(1), 1, 50).await;
+    // The first page of a short history is its complete listing.
+    for (revisions, complete) in [(1..100, 0), (100..1100, 1)] {
+        revisions.for_each(|after| _ = scene.put(id, after..after + 1, minute(after + 1)));
+        for log in scene.compare(&[0, 30, 2970, 5970].map(|it| time(minute(1) + it))).await {
+            let listings = ["list page of prod/history/", "list prod/history/"];
+            assert_eq!(listings.map(|part| count(&log, part)), [1, complete], "{log:?}");
+        }
+    }
+}
+
 #[tokio::test]
 async fn a_replay_lists_only_its_range_and_a_poll_only_the_end() {
     let (scene, id) = Scene::long().await;

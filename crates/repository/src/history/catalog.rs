@@ -250,13 +250,25 @@ impl TimelineHistory {
 
 impl HistoryCatalog {
     /// Replaces the segments, verdicts and notes of each timeline.
-    pub(super) fn with_names(mut self, names: &HistoryNames) -> Self {
-        for timeline in &mut self.timelines {
+    pub(super) fn with_names(mut self, mut names: HistoryNames) -> Self {
+        let select =
+            |id: TimelineId| names.segments.iter().filter(move |it| it.name.timeline == id);
+        let counts = self.timelines.iter().map(|timeline| select(timeline.start.id).count());
+        let longest = counts.enumerate().max_by_key(|(_, count)| *count).map(|(at, _)| at);
+        for (at, timeline) in self.timelines.iter_mut().enumerate() {
             let id = timeline.start.id;
-            let segments = names.segments.iter().filter(|segment| segment.name.timeline == id);
             let verdicts = names.verdicts.iter().filter(|(timeline, _)| *timeline == id);
-            timeline.segments = segments.copied().collect();
             timeline.verdicts = verdicts.map(|(_, verdict)| *verdict).collect();
+            if Some(at) != longest {
+                timeline.segments = select(id).copied().collect();
+            }
+        }
+        // A month of unmerged segments takes 22 MiB, so the longest timeline gets no copy.
+        if let Some(at) = longest {
+            let timeline = &mut self.timelines[at];
+            names.segments.retain(|segment| segment.name.timeline == timeline.start.id);
+            names.segments.shrink_to_fit();
+            timeline.segments = names.segments;
         }
         self.shared = names.others.iter().filter_map(|it| parse_note(&it.path)).collect();
         sort_by_last_live(&mut self.timelines, Timestamp::now());
@@ -289,7 +301,7 @@ impl Repository {
     pub(super) async fn build_catalog(
         &self,
         cluster: &ClusterName,
-        names: &HistoryNames,
+        names: HistoryNames,
     ) -> Result<HistoryCatalog, RepositoryError> {
         let folder = history_folder(cluster);
         let stems_in = |kind: &str| -> Vec<&str> {

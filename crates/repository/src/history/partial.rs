@@ -93,14 +93,14 @@ impl HistoryLister<'_> {
     /// Lists all of the history.
     pub async fn list_all(self) -> Result<HistoryCatalog, RepositoryError> {
         let Self { repository, cluster, folder, first_page, pace } = self;
-        let objects = match first_page.filter(|page| page.len() < RESPONSE_OBJECTS) {
-            Some(objects) => objects,
+        let names = match first_page.filter(|page| page.len() < RESPONSE_OBJECTS) {
+            Some(objects) => HistoryNames::parse(&folder, &objects),
             None => {
                 let ends = pace.map(|pace| pace.guess_part_ends(&folder, Timestamp::now()));
-                repository.store().list_by_pages(&folder, &ends.unwrap_or_default()).await?
+                HistoryNames::list(repository.store(), &folder, &ends.unwrap_or_default()).await?
             }
         };
-        repository.build_catalog(cluster, &HistoryNames::parse(&folder, &objects)).await
+        repository.build_catalog(cluster, names).await
     }
 
     /// Lists the marks, and the segments and verdicts around these revisions. What is not listed
@@ -133,7 +133,7 @@ impl HistoryLister<'_> {
         objects.dedup_by(|a, b| a.path == b.path);
         let catalog = self
             .repository
-            .build_catalog(self.cluster, &HistoryNames::parse(folder, &objects))
+            .build_catalog(self.cluster, HistoryNames::parse(folder, &objects))
             .await?;
         let is_plain = catalog.unreadable.is_empty() && catalog.undescribed.is_empty();
         let is_single = matches!(&catalog.timelines[..], [only] if only.start.id == id);
@@ -286,7 +286,7 @@ impl Repository {
         }
         let metadata = store.list_after(&folder, &format!("{folder}{METADATA_START}")).await?;
         let described =
-            self.build_catalog(cluster, &HistoryNames::parse(&folder, &metadata)).await?;
+            self.build_catalog(cluster, HistoryNames::parse(&folder, &metadata)).await?;
         let Some(timeline) = described.timeline_of_cluster(cluster_id) else { return Ok(None) };
         let own = format!("{folder}{}/", timeline.start.id);
         // The segments of an idle cluster differ only in their times.
@@ -300,7 +300,7 @@ impl Repository {
             if HistoryNames::parse(&folder, &next).count > 0 {
                 let objects = store.list_after(&folder, &after).await?;
                 return Ok(Some(
-                    self.build_catalog(cluster, &HistoryNames::parse(&folder, &objects)).await?,
+                    self.build_catalog(cluster, HistoryNames::parse(&folder, &objects)).await?,
                 ));
             }
         }

@@ -102,7 +102,7 @@ async fn list_names(
     }
     *summary = HistorySummary::default();
     let folder = history_folder(&listing.cluster);
-    Ok(HistoryNames::parse(&folder, &repository.store().list(&folder).await?))
+    Ok(HistoryNames::list(repository.store(), &folder, &[]).await?)
 }
 
 /// Returns the backups, and whether they were listed in full.
@@ -144,7 +144,7 @@ async fn describe(
     {
         return Ok(with_names(known, names));
     }
-    let catalog = repository.build_catalog(cluster, names).await?;
+    let catalog = repository.build_catalog(cluster, names.clone()).await?;
     *described = (catalog.undescribed.is_empty() && catalog.unreadable.is_empty())
         .then(|| (digest, with_names(&catalog, &HistoryNames::default())));
     Ok(catalog)
@@ -154,5 +154,6 @@ async fn describe(
 fn with_names(catalog: &HistoryCatalog, names: &HistoryNames) -> HistoryCatalog {
     let (timelines, marks) = (catalog.timelines.clone(), catalog.marks.clone());
     let next_number = catalog.next_number;
-    HistoryCatalog { timelines, marks, next_number, ..HistoryCatalog::default() }.with_names(names)
+    HistoryCatalog { timelines, marks, next_number, ..HistoryCatalog::default() }
+        .with_names(names.clone())
 }

@@ -14,10 +14,12 @@ use opendal::{Entry, EntryMode, options::ListOptions};
 
 const PAGES_AT_ONCE: usize = 16;
 
-/// The objects between two paths, in the order in which the store has listed them.
+/// What the store has listed between two paths.
 #[derive(Default)]
 struct ListedRange {
-    objects: Vec<StoredObject>,
+    /// The path of its first object.
+    first: Option<String>,
+    is_unsorted: bool,
     /// The path of the first object behind the range.
     next: Option<String>,
 }
@@ -32,7 +34,13 @@ impl BucketState {
             check_prefix(prefix)?;
             return self.list_view(view, prefix, after).await;
         }
-        let mut objects = self.list_range(prefix, after, None).await?.objects;
+        let mut listed = self.stream_objects(prefix, after, None).await?;
+        let mut objects: Vec<StoredObject> = Vec::new();
+        while let Some(object) = listed.try_next().await? {
+            if object.path.as_str() > after {
+                objects.push(object);
+            }
+        }
         objects.sort_by(|a, b| a.path.cmp(&b.path));
         Ok(objects)
     }
@@ -55,39 +63,50 @@ impl BucketState {
         Ok(paths.is_sorted_by(|a, b| a < b).then_some(page))
     }
 
-    pub(super) async fn list_by_pages(
+    pub(super) async fn visit_by_pages(
         &self,
         prefix: &str,
         page_ends: &[String],
-    ) -> Result<Vec<StoredObject>, StoreError> {
+        visit: &(dyn Fn(StoredObject) + Sync),
+    ) -> Result<(), StoreError> {
+        if self.connection.view.is_some() {
+            self.list_after(prefix, "").await?.into_iter().for_each(visit);
+            return Ok(());
+        }
         if self.connection.lists_from_key && !page_ends.is_empty() {
-            let ranges = stream::iter(0..=page_ends.len()).map(|page| {
+            let mut visits = Vec::new();
+            for page in 0..=page_ends.len() {
                 let after = page_ends[..page].last().map_or("", String::as_str);
-                self.list_range(prefix, after, page_ends.get(page).map(String::as_str))
-            });
-            if let Some(objects) = join_ranges(ranges.buffered(PAGES_AT_ONCE).try_collect().await?)
-            {
-                return Ok(objects);
+                let last = page_ends.get(page).map(String::as_str);
+                visits.push(self.visit_range(prefix, after, last, visit));
+            }
+            let ranges: Vec<_> = stream::iter(visits).buffered(PAGES_AT_ONCE).try_collect().await?;
+            if is_seamless(&ranges) {
+                return Ok(());
             }
         }
-        self.list_after(prefix, "").await
+        self.visit_range(prefix, "", None, visit).await.map(drop)
     }
 
-    async fn list_range(
+    async fn visit_range(
         &self,
         prefix: &str,
         after: &str,
         last: Option<&str>,
+        visit: &(dyn Fn(StoredObject) + Sync),
     ) -> Result<ListedRange, StoreError> {
         let mut objects = self.stream_objects(prefix, after, None).await?;
-        let mut range = ListedRange::default();
+        let (mut range, mut previous) = (ListedRange::default(), String::new());
         while let Some(object) = objects.try_next().await? {
             if last.is_some_and(|last| object.path.as_str() > last) {
                 range.next = Some(object.path);
                 break;
             }
             if object.path.as_str() > after {
-                range.objects.push(object);
+                range.first.get_or_insert_with(|| object.path.clone());
+                range.is_unsorted |= object.path <= previous;
+                previous.clone_from(&object.path);
+                visit(object);
             }
         }
         Ok(range)
@@ -118,15 +137,13 @@ fn to_object(entry: Entry) -> Option<StoredObject> {
     is_object.then(|| StoredObject { path, bytes: metadata.content_length(), etag })
 }
 
-/// Joins ranges if each begins where the one before has ended. Otherwise the store does not list in order, or cannot begin in the
-/// middle, and objects may be missing.
-fn join_ranges(ranges: Vec<ListedRange>) -> Option<Vec<StoredObject>> {
-    let is_seamless = ranges.iter().zip(ranges.iter().skip(1)).all(|(before, range)| {
-        let first = range.objects.first().map(|object| &object.path);
-        before.next.as_ref() == first.or(range.next.as_ref())
-    });
-    let objects: Vec<_> = ranges.into_iter().flat_map(|range| range.objects).collect();
-    (is_seamless && objects.is_sorted_by(|a, b| a.path < b.path)).then_some(objects)
+/// Returns true if each range starts where the one before has ended. Otherwise the store does not
+/// list in order, or cannot start in the middle, and objects may be missing.
+fn is_seamless(ranges: &[ListedRange]) -> bool {
+    let mut seams = ranges.iter().zip(ranges.iter().skip(1));
+    seams
+        .all(|(before, range)| before.next.as_ref() == range.first.as_ref().or(range.next.as_ref()))
+        && ranges.iter().all(|range| !range.is_unsorted)
 }
 
 #[cfg(test)]
@@ -134,23 +151,20 @@ mod tests {
     use super::*;
 
     /// Each letter is a path.
-    fn join(ranges: &[(&str, Option<char>)]) -> Option<String> {
-        let object = |path: char| StoredObject { path: path.into(), bytes: 0, etag: None };
+    fn check(ranges: &[(&str, Option<char>)]) -> bool {
         let ranges = ranges.iter().map(|(paths, next)| ListedRange {
-            objects: paths.chars().map(object).collect(),
+            first: paths.chars().next().map(String::from),
+            is_unsorted: !paths.chars().is_sorted(),
             next: next.map(String::from),
         });
-        Some(join_ranges(ranges.collect())?.into_iter().map(|object| object.path).collect())
+        is_seamless(&ranges.collect::<Vec<_>>())
     }
 
     #[test]
     fn ranges_are_joined_only_if_nothing_can_be_missing_between_them() {
-        assert_eq!(
-            join(&[("ab", Some('c')), ("", Some('c')), ("cd", None), ("", None)]).unwrap(),
-            "abcd"
-        );
-        assert_eq!(join(&[("ab", Some('c')), ("d", None)]), None);
-        assert_eq!(join(&[("ab", Some('c')), ("", None)]), None);
-        assert_eq!(join(&[("ba", Some('c')), ("cd", None)]), None);
+        assert!(check(&[("ab", Some('c')), ("", Some('c')), ("cd", None), ("", None)]));
+        assert!(!check(&[("ab", Some('c')), ("d", None)]));
+        assert!(!check(&[("ab", Some('c')), ("", None)]));
+        assert!(!check(&[("ba", Some('c')), ("cd", None)]));
     }
 }
