@@ -14,10 +14,12 @@ import s3
 from bench import ETCD, LIFEBOAT, lifeboat_version, say
 from cost_stores import LockedBucket, Proxy
 from history_rig import Rig, is_healthy, kill_all, start_rig
+from measure import median
 
 SECTION = "Request cost of history"
 SEGMENTS_PER_DAY = 8640
 WRITE_RATE = 10
+RESTORE_RUNS = 3
 # The first base and the first merge are over by then.
 WARM_UP_SECONDS = 12 * 60
 LOCKED_DAYS = {"day1": 1, "day30": 30}
@@ -56,10 +58,25 @@ def prepare_history(rig: Rig, bucket: LockedBucket, repository: str, count: int)
     bucket.add_empty([f"{timeline}/{at:020}-{at:020}-{then}-{then}-{at:016x}.log" for at, then in enumerate(times, first)])
 
 
-def time_restores(rig: Rig) -> str:
-    target = rig.read_answers()[WRITE_RATE]
+def time_restores(rig: Rig, bucket: LockedBucket, repository: str) -> list[str]:
+    target, rows = rig.read_answers()[WRITE_RATE], []
     points = {"a revision": f"revision:{target.revision}", "a time": f"time:{datetime.fromtimestamp(target.time, UTC).isoformat()}"}
-    return " and ".join(f"{rig.restore_point(point)[0].wall:.1f} s to {name}" for name, point in points.items())
+    for name, point in points.items():
+        bucket.take_counts()
+        sample = median([rig.restore_point(point)[0] for _ in range(RESTORE_RUNS)])
+        lists = bucket.take_counts()[repository, "LIST"] / RESTORE_RUNS
+        rows.append(f"| {NAMES[repository]} | {name} | {sample.wall:.2f} s | {sample.cpu:.2f} s | {lists:.0f} | {sample.heap:.0f} MiB |")
+    return rows
+
+
+def measure_restores(rig: Rig, bucket: LockedBucket, segments_per_day: int) -> str:
+    """Fills the locked repositories, and returns the table of restores from them."""
+    bump_revision(rig, 1_000_000)
+    rows = ["| history | restore to | time | CPU | list requests | peak heap |", "| --- | --- | --- | --- | --- | --- |"]
+    for repository, days in LOCKED_DAYS.items():
+        prepare_history(rig, bucket, repository, days * segments_per_day)
+        rows += time_restores(rig, bucket, repository)
+    return "\n".join(rows)
 
 
 def write_config(rig: Rig, clusters: dict[str, tuple[Rig, str]]) -> str:
@@ -86,18 +103,14 @@ def make_row(repository: str, counts: Counter[tuple[str, str]], seconds: float) 
 
 
 def measure(seconds: float, warm_up: float, segments_per_day: int) -> tuple[list[str], str]:
-    os.environ.update(s3.ENVIRONMENT)
     with start_rig() as idle, start_rig() as busy, s3.Store(idle.folder / "s3") as store:
         proxy, bucket = Proxy(store.ports["s3"]), LockedBucket()
-        bump_revision(busy, 1_000_000)
-        for repository, days in LOCKED_DAYS.items():
-            prepare_history(busy, bucket, repository, days * segments_per_day)
-        restores = time_restores(busy)
+        restores = measure_restores(busy, bucket, segments_per_day)
         clusters = {"idle": (idle, proxy.url("idle")), "busy": (busy, proxy.url("busy"))}
         clusters |= {repository: (busy, bucket.url(repository)) for repository in LOCKED_DAYS}
         busy.start_writer(WRITE_RATE, warm_up + seconds + 60)
         serve = idle.start_process("serve", [LIFEBOAT, "serve", f"--config={write_config(idle, clusters)}"])
-        say(f"cost: a restore takes {restores}; counting for {(warm_up + seconds) / 60:.0f} minutes")
+        say(f"cost: restores\n{restores}\ncounting for {(warm_up + seconds) / 60:.0f} minutes")
         counts: Counter[tuple[str, str]] = Counter()
         for period in (warm_up, seconds):
             with contextlib.suppress(subprocess.TimeoutExpired):
@@ -119,7 +132,10 @@ def make_section(rows: list[str], restores: str, minutes: float) -> str:
 | --- | --- | --- | --- | --- | --- | --- |
 {table}
 
-With 30 days under object lock, a small restore takes {restores}.
+A small restore (medians of {RESTORE_RUNS} runs). A time needs the complete listing, because after a clock step
+any segment may have that time.
+
+{restores}
 
 - One `lifeboat serve` captures all four with default history settings. All of its requests are counted
   for {minutes:g} minutes after a warm-up of {WARM_UP_SECONDS // 60}. No scheduled backup falls in that time.
@@ -134,7 +150,13 @@ def main() -> None:
     parser.add_argument("--minutes", type=float, default=60, help="how long to count; 60 includes an hourly merge")
     parser.add_argument("--no-write", action="store_true", help="do not update docs/reference/performance.md")
     parser.add_argument("--smoke", action="store_true", help="one small run that writes nothing")
+    parser.add_argument("--only", choices=["restore"], help="print only the table of restores, and write nothing")
     options = parser.parse_args()
+    os.environ.update(s3.ENVIRONMENT)
+    if options.only:
+        with start_rig() as rig:
+            print(measure_restores(rig, LockedBucket(), 100 if options.smoke else SEGMENTS_PER_DAY))
+        return
     if writes := not (options.no_write or options.smoke):
         report.read_section(SECTION)  # Fails now, not after an hour, if the heading is missing.
     rows, restores = measure(25, 15, 100) if options.smoke else measure(options.minutes * 60, WARM_UP_SECONDS, SEGMENTS_PER_DAY)
