@@ -9,7 +9,7 @@
 //! ```
 
 use crate::{HistoryError, RevisionChanges};
-use bolt::{Bucket, Builder, Db, Mapped, Options};
+use bolt::{Bucket, Builder, Db, Mapped, Options, Patch};
 use data_dir::GUESSED_TTL_SECONDS;
 use durable::BackgroundSync;
 use etcd_schema::{
@@ -22,6 +22,7 @@ use snapshot::{Fetched, Output, Snapshot};
 use std::{
     collections::BTreeMap,
     fs::File,
+    io::{Seek, Write},
     os::unix::fs::FileExt,
     path::{Path, PathBuf},
 };
@@ -114,7 +115,7 @@ impl ReplayedDatabase {
                 }
                 bucket::LEASE => guessed_leases = writer.write_leases(&source)?,
                 bucket::META => writer.write_meta(&source, compact_to, rows)?,
-                _ => writer.copy_rows(&source, rows)?,
+                _ => copy_rows(&mut writer.builder, &source, rows)?,
             }
             writer.builder.end_bucket()?;
         }
@@ -153,23 +154,50 @@ impl ReplayedDatabase {
         Ok(kept.map(|(_, (key, value))| (key.len() + value.len()) as u64).sum())
     }
 
+    /// Changes rows of the small buckets by appending a few pages, instead of writing a second file.
+    fn amend(self, rows: &RowChanges) -> Result<Self, HistoryError> {
+        if rows.is_empty() {
+            return Ok(self);
+        }
+        let db = self.db();
+        let mut patch = Patch::of(&db);
+        let mut builder = Builder::amend(&mut patch, &db)?;
+        for source in db.buckets() {
+            let source = source.map_err(HistoryError::of_records)?;
+            if rows.keys().any(|(name, _)| *name == source.name()) {
+                builder.begin_bucket(source.name())?;
+                copy_rows(&mut builder, &source, rows)?;
+                builder.end_bucket()?;
+            } else {
+                builder.keep(&source)?;
+            }
+        }
+        builder.finish()?;
+        drop(self.mapped);
+        let mapped = patch.apply(&self.file).and_then(|()| Mapped::open(&self.file));
+        Ok(Self { mapped: mapped.map_err(HistoryError::of_spool(&self.dir))?, ..self })
+    }
+
     /// Makes it a snapshot, which messages call `name`. What a compaction to `compact_to` deletes is left out: hours
     /// of changes that etcd had long dropped would count against the quota of the restored cluster. `check` looks at the whole
     /// database meanwhile, on another core; `review` gets it afterwards, with the size of the result.
     pub(crate) fn into_snapshot<T: Send>(
-        self,
+        mut self,
         compact_to: Revision,
         rows: &RowChanges,
         name: &Path,
         check: impl FnOnce(&Self) -> Result<T, HistoryError> + Send,
         review: impl FnOnce(&Self, u64) -> Result<(), HistoryError>,
     ) -> Result<(T, Snapshot<Fetched>), HistoryError> {
+        let compact_to = (compact_to.0 > self.compact_revision()?).then_some(compact_to);
+        if compact_to.is_none() {
+            self = self.amend(rows)?;
+        }
         let (checked, compacted, digests) = std::thread::scope(|scope| {
             let checking = scope.spawn(|| check(&self));
-            let compact_to = (compact_to.0 > self.compact_revision()?).then_some(compact_to);
             let rewrite =
                 || Self::write(&self.db(), compact_to, rows, &self.dir, self.purpose, |_| Ok(()));
-            let compacted = (compact_to.is_some() || !rows.is_empty()).then(rewrite).transpose()?;
+            let compacted = compact_to.is_some().then(rewrite).transpose()?;
             let unhashed = Snapshot::of_temporary(name, &compacted.as_ref().unwrap_or(&self).file)?;
             let digests = matches!(self.purpose, ReplayPurpose::Snapshot | ReplayPurpose::Base)
                 .then(|| unhashed.digests_with_trailer())
@@ -299,20 +327,22 @@ impl RecordWriter {
                 set(key, &RecordRevision { main, sub: 0 }.encode());
             }
         }
-        self.copy_rows(source, &changes)
+        copy_rows(&mut self.builder, source, &changes)
     }
+}
 
-    fn copy_rows(&mut self, source: &Bucket<'_>, changes: &RowChanges) -> Result<(), HistoryError> {
-        let mut rows = source
-            .iter()
-            .collect::<Result<BTreeMap<_, _>, _>>()
-            .map_err(HistoryError::of_records)?;
-        for ((_, key), value) in changes.iter().filter(|((name, _), _)| *name == source.name()) {
-            match value {
-                Some(value) => rows.insert(key, value),
-                None => rows.remove(&key[..]),
-            };
-        }
-        Ok(rows.into_iter().try_for_each(|(key, value)| self.builder.put(key, value))?)
+fn copy_rows(
+    builder: &mut Builder<impl Write + Seek>,
+    source: &Bucket<'_>,
+    changes: &RowChanges,
+) -> Result<(), HistoryError> {
+    let mut rows =
+        source.iter().collect::<Result<BTreeMap<_, _>, _>>().map_err(HistoryError::of_records)?;
+    for ((_, key), value) in changes.iter().filter(|((name, _), _)| *name == source.name()) {
+        match value {
+            Some(value) => rows.insert(key, value),
+            None => rows.remove(&key[..]),
+        };
     }
+    Ok(rows.into_iter().try_for_each(|(key, value)| builder.put(key, value))?)
 }

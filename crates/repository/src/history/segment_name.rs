@@ -2,7 +2,7 @@
 
 use super::{Block, RevisionRange, TimelineId};
 use jiff::{Timestamp, civil::DateTime, tz::Offset};
-use sha2::{Digest, Sha256};
+use ring::digest::{Context, SHA256};
 use std::{fmt, str::FromStr};
 
 const TIME_FORMAT: &str = "%Y%m%dT%H%M%S%.6fZ";
@@ -25,10 +25,9 @@ impl SegmentName {
     /// Names the segment that consists of these blocks, unless there are none.
     pub fn of_blocks(blocks: &[Block]) -> Option<Self> {
         let indexes = || blocks.iter().map(|block| &block.index);
-        let sha256 = blocks
-            .iter()
-            .fold(Sha256::new(), |sum, block| sum.chain_update(block.bytes()))
-            .finalize();
+        // Without the processor's SHA extensions, ring is more than twice as fast as sha2.
+        let mut sha256 = Context::new(&SHA256);
+        blocks.iter().for_each(|block| sha256.update(block.bytes()));
         Some(Self {
             timeline: blocks.first()?.index.timeline,
             revisions: RevisionRange {
@@ -39,7 +38,7 @@ impl SegmentName {
                 .map(|index| index.times.first().copied().unwrap_or(index.until))
                 .min()?,
             until: indexes().map(|index| index.until).max()?,
-            digest: u64::from_be_bytes(*sha256.first_chunk()?),
+            digest: u64::from_be_bytes(*sha256.finish().as_ref().first_chunk()?),
         })
     }
 
