@@ -41,6 +41,11 @@ pub struct Filter {
 }
 
 impl Selection {
+    /// Returns true if no part of it is set.
+    pub fn is_everything(&self) -> bool {
+        matches!(self, Self { target: None, prefix: None, namespace: None, labels: None })
+    }
+
     /// The target, if it is UTF-8. Any other target is an etcd key.
     pub fn target_text(&self) -> Option<&str> {
         self.target.as_ref()?.to_str()

@@ -4,7 +4,7 @@
 //! each key's record in the mapped file: 16 bytes per key.
 
 use crate::SourceError;
-use etcd_schema::{KeyValue, Record, bucket, records};
+use etcd_schema::{KeyValue, Record, RecordRevision, bucket};
 use snapshot::{DigestRule, Fetched, Finding, Snapshot, Surveyed, Verified};
 use std::{fmt, sync::Arc};
 use units::Revision;
@@ -141,7 +141,12 @@ impl KeyView {
     /// Iterates over the stored changes up to this view's revision, oldest first. Up to the compact
     /// revision, only the last change of each key remains.
     pub fn changes(&self) -> impl Iterator<Item = StoredChange<'_>> {
-        records_until(&self.snapshot, self.revision).map(|record| StoredChange {
+        self.changes_after(Revision::UNSET)
+    }
+
+    /// Like [`changes`](Self::changes), without those up to a revision.
+    pub fn changes_after(&self, after: Revision) -> impl Iterator<Item = StoredChange<'_>> {
+        records_between(&self.snapshot, after, self.revision).map(|record| StoredChange {
             revision: Revision(record.main()),
             is_deletion: record.key.tombstone,
             kv: KeyValue::parse(record.value).expect(WALKED),
@@ -166,14 +171,17 @@ impl fmt::Debug for KeyView {
 }
 
 /// Skips the marker of a bumped revision, which has no key.
-fn records_until<S: Surveyed>(
+fn records_between<S: Surveyed>(
     snapshot: &Snapshot<S>,
+    after: Revision,
     revision: Revision,
 ) -> impl Iterator<Item = Record<'_>> {
+    let first = RecordRevision { main: after.0 + 1, sub: 0 }.encode();
     let keys = snapshot.db().bucket(bucket::KEY).expect(WALKED);
     keys.into_iter()
-        .flat_map(|keys| records(&keys))
-        .map(|record| record.expect(WALKED))
+        .flat_map(move |keys| keys.range_from(&first))
+        .map(|pair| pair.expect(WALKED))
+        .map(|(key, value)| Record::parse(key, value).expect(WALKED))
         .take_while(move |record| record.main() <= revision.0)
         .filter(|record| !record.user_key().expect(WALKED).is_empty())
 }
@@ -186,7 +194,7 @@ fn build_index<S: Surveyed>(
 ) -> Vec<Entry> {
     let database = snapshot.database();
     let (mut index, mut limit) = (Vec::new(), min_batch);
-    for record in records_until(snapshot, revision) {
+    for record in records_between(snapshot, Revision::UNSET, revision) {
         index.push(Entry {
             offset: record.value.as_ptr().addr() - database.as_ptr().addr(),
             len: u32::try_from(record.value.len()).expect("bbolt stores lengths in 32 bits"),

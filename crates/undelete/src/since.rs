@@ -14,12 +14,13 @@ use inspect::{
     Coverage, Deletion, Follow, InspectError, Inspector, Selection, Timeline, TimelineOptions, View,
 };
 use jiff::Timestamp;
-use source::{Notice, PastPoint};
+use source::{Notice, PastPoint, StoredChange};
 use units::Revision;
 
 use crate::{
     collect::State,
     error::UndeleteError,
+    object::NAMESPACES,
     point::{MAX_BACKUPS, about_unreadable, is_at_hand, locate_all},
     releases,
 };
@@ -138,15 +139,26 @@ async fn open_states(
     }
     // Backwards, because a snapshot usually has some earlier revisions too.
     let (mut view, mut downloads, mut states) = (timeline.view().clone(), 0, Vec::new());
-    for (point, shared) in shares.into_iter().rev() {
-        view = if is_at_hand(&view, point) {
-            view.at_revision(point.revision)?
-        } else if downloads < MAX_BACKUPS {
+    let is_everything = selection.is_everything();
+    let mut pending = PendingDeletions::default();
+    while let Some((point, shared)) = shares.pop() {
+        if !is_at_hand(&view, point) {
+            if downloads == MAX_BACKUPS {
+                return Err(UndeleteError::TooManyStates(MAX_BACKUPS));
+            }
             downloads += 1;
-            inspector.view(&point.at).await?
-        } else {
-            return Err(UndeleteError::TooManyStates(MAX_BACKUPS));
-        };
+            view = inspector.view(&point.at).await?;
+        }
+        pending.add(shared);
+        // Each state costs a pass over all keys, and each deleted namespace would have its own.
+        let earlier = shares.last().map(|(earlier, _)| *earlier);
+        if earlier.is_some_and(|it| pending.is_unchanged(&view, (it, point), is_everything)) {
+            continue;
+        }
+        if view.revision() != point.revision && is_at_hand(&view, point) {
+            view = view.at_revision(point.revision)?;
+        }
+        let shared = std::mem::take(&mut pending).deletions;
         let objects = shared.iter().filter_map(|it| it.object.as_ref());
         let releases = releases::find_removed(timeline, selection, objects);
         let keys = shared.iter().map(|it| it.key.clone()).collect();
@@ -154,4 +166,55 @@ async fn open_states(
     }
     states.reverse();
     Ok(states)
+}
+
+/// Deletions that have no state yet.
+#[derive(Default)]
+struct PendingDeletions<'a> {
+    deletions: Vec<&'a Deletion>,
+    keys: HashSet<&'a [u8]>,
+    /// The deleted namespaces, whose contents are restored with them.
+    namespaces: HashSet<&'a str>,
+    /// Set for a CRD or a Helm release, whose contents can be anywhere.
+    has_other_contents: bool,
+}
+
+impl<'a> PendingDeletions<'a> {
+    fn add(&mut self, deletions: Vec<&'a Deletion>) {
+        self.keys.extend(deletions.iter().map(|it| &it.key[..]));
+        for object in deletions.iter().filter_map(|it| it.object.as_ref()) {
+            if object.resource == NAMESPACES {
+                self.namespaces.insert(&object.name);
+            } else {
+                self.has_other_contents |= object.is_container() || object.release().is_some();
+            }
+        }
+        self.deletions.extend(deletions);
+    }
+
+    /// Returns true if the snapshot shows that the earlier point restores the same as the later.
+    /// If everything is selected, what was deleted between them is restored either way.
+    fn is_unchanged(
+        &self,
+        view: &View,
+        (earlier, later): (&PastPoint, &PastPoint),
+        is_everything: bool,
+    ) -> bool {
+        let is_content = |key: &[u8]| {
+            view.locate(key).is_some_and(|it| {
+                let is_churn = !it.resource.is_custom
+                    && ["events", "leases"].contains(&it.resource.plural.as_str());
+                !is_churn && it.namespace.is_some_and(|name| self.namespaces.contains(name))
+            })
+        };
+        let matters = |change: StoredChange<'_>| {
+            self.keys.contains(change.kv.key)
+                || !(change.is_deletion && is_everything) && is_content(change.kv.key)
+        };
+        let changes = view.keys().changes_after(earlier.revision);
+        !self.has_other_contents
+            && later.is_current_timeline
+            && is_at_hand(view, earlier)
+            && !changes.take_while(|it| it.revision <= later.revision).any(matters)
+    }
 }

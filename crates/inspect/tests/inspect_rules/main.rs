@@ -8,6 +8,7 @@
 mod diff;
 mod past;
 mod select;
+mod since;
 
 use backup::{Watcher, fetch::From as Location};
 use codec::Identities;
