@@ -5,6 +5,8 @@ import contextlib
 import threading
 import time
 from collections.abc import Generator
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 
 BITS_PER_SECOND = 100e6
 DELAY_SECONDS = 0.02
@@ -27,24 +29,32 @@ class Link:
     @contextlib.contextmanager
     def relay(self, ports: dict[int, int]) -> Generator[None, None, None]:
         """Forwards each port to another one."""
-        loop = asyncio.new_event_loop()
-        listening = (asyncio.start_server(lambda r, w, to=to: self.forward(r, w, to), "127.0.0.1", port) for port, to in ports.items())
-        servers = [loop.run_until_complete(server) for server in listening]
-        thread = threading.Thread(target=loop.run_forever, daemon=True)
-        thread.start()
-        try:
-            yield
-        finally:
-            loop.call_soon_threadsafe(loop.stop)
-            thread.join()
+        is_listening, is_done = threading.Event(), threading.Event()
+
+        async def serve() -> None:
+            servers = [await asyncio.start_server(partial(self.forward, port=to), "127.0.0.1", port) for port, to in ports.items()]
+            is_listening.set()
+            await asyncio.to_thread(is_done.wait)
             for server in servers:
                 server.close()
+
+        with ThreadPoolExecutor(1) as pool:
+            serving = pool.submit(asyncio.run, serve())
+            serving.add_done_callback(lambda _: is_listening.set())
+            is_listening.wait()
+            try:
+                if not serving.done():
+                    yield
+            finally:
+                is_done.set()
+            serving.result()
 
     async def forward(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, port: int) -> None:
         host_reader, host_writer = await asyncio.open_connection("127.0.0.1", port)
         is_answered = True
 
         async def carry(source: asyncio.StreamReader, target: asyncio.StreamWriter, is_to_host: bool) -> None:
+            nonlocal is_answered
             queue: asyncio.Queue[tuple[float, bytes]] = asyncio.Queue(CHUNKS_QUEUED)
 
             async def deliver() -> None:
@@ -55,7 +65,6 @@ class Link:
                     is_answered |= not is_to_host
                 target.close()
 
-            nonlocal is_answered
             delivering = asyncio.create_task(deliver())
             with contextlib.suppress(ConnectionError):
                 while chunk := await source.read(CHUNK_BYTES):
@@ -70,4 +79,5 @@ class Link:
             await queue.put((0, b""))
             await delivering
 
-        await asyncio.gather(carry(reader, host_writer, True), carry(host_reader, writer, False))
+        with contextlib.suppress(asyncio.CancelledError):
+            await asyncio.gather(carry(reader, host_writer, True), carry(host_reader, writer, False))
