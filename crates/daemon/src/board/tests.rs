@@ -223,7 +223,7 @@ fn a_missing_first_base_is_reported_unless_it_only_waits_in_a_queue_that_moves()
             }
             match (case, now) {
                 ("hangs in its turn", 4) | ("queues again and again", 4..) => {
-                    take_turn(&prod, waiter)
+                    take_turn(&prod, waiter);
                 }
                 ("is cancelled", 3) => board.leave_queue(&prod, "disk", waiter),
                 ("base fails", 4) => capture(Some("cannot create a base backup")),
