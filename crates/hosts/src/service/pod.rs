@@ -24,9 +24,9 @@ const KUBELET_SECONDS: u32 = 10;
 const SETTLED_SECONDS: u32 = 5;
 /// How many seconds a container may take to end before it is killed. kubelet has the same default.
 const GRACE_SECONDS: u32 = 30;
-/// Replaces both waits for Kubernetes' own clients of etcd, which have nothing to save. Without
+/// The same three waits for Kubernetes' own clients of etcd, which have nothing to save. Without
 /// etcd, an API server would use all of its grace period.
-const STATELESS_SECONDS: u32 = 1;
+const STATELESS_SECONDS: (u32, u32, u32) = (1, 2, 1);
 /// The names of their containers.
 const STATELESS: [&str; 3] = ["kube-apiserver", "kube-controller-manager", "kube-scheduler"];
 /// How many bytes of a process's name the kernel keeps.
@@ -48,10 +48,6 @@ impl PodContainers {
     /// The usual names, for a manifest that was not read: one container, named as the file.
     pub(crate) fn from_file_name(file: String) -> Self {
         Self { namespace: KUBE_SYSTEM.to_owned(), names: vec![file] }
-    }
-
-    fn is_stateless(&self) -> bool {
-        self.names.iter().all(|name| STATELESS.contains(&name.as_str()))
     }
 
     /// Shell command: prints the ids of the running containers.
@@ -79,6 +75,12 @@ impl PodContainers {
 }
 
 impl ServiceScript<'_> {
+    /// Whether it is the static pod of an API server, a controller manager or a scheduler.
+    pub fn is_stateless_pod(&self) -> bool {
+        matches!(self.service, Service::StaticPod(_))
+            && self.pod_containers().names.iter().all(|name| STATELESS.contains(&name.as_str()))
+    }
+
     /// Moves the manifest of a static pod away, so that kubelet starts to stop it. Several pods can
     /// stop at the same time if this precedes each one's [`stop`](Self::stop).
     pub fn begin_stop(&self) -> Option<String> {
@@ -102,9 +104,10 @@ impl ServiceScript<'_> {
     /// Moves the manifest away, and waits until the pod has stopped.
     pub(super) fn stop_pod(&self, manifest: &Path, seconds: u32) -> String {
         let containers = self.pod_containers();
-        let (delay, grace) = match containers.is_stateless() {
-            true => (STATELESS_SECONDS, STATELESS_SECONDS),
-            false => (KUBELET_SECONDS, GRACE_SECONDS),
+        let (delay, settled, grace) = if self.is_stateless_pod() {
+            STATELESS_SECONDS
+        } else {
+            (KUBELET_SECONDS, SETTLED_SECONDS, GRACE_SECONDS)
         };
         let (running, elapsed) = (containers.test_is_running(), format!("$(({UPTIME}-removed))"));
         let stop = format!(
@@ -115,7 +118,7 @@ impl ServiceScript<'_> {
             "{}\nremoved=${{removed:-{UPTIME}}}\nsync\n{}",
             self.remove_manifest(manifest),
             wait_while_doing(
-                &format!("[ {elapsed} -ge {SETTLED_SECONDS} ] && ! {running}"),
+                &format!("[ {elapsed} -ge {settled} ] && ! {running}"),
                 seconds,
                 &format!("{} to stop", self.service.name()),
                 &stop

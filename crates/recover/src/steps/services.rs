@@ -122,6 +122,14 @@ impl StepBuilder<'_> {
             true => shell.restart(),
             false => shell.start(),
         };
+        // The controller manager and the scheduler do not need each other, and kubelet takes
+        // seconds for each. The later one's own step then only waits for it.
+        let is_independent =
+            |it: &&ClientService| it.ready.is_none() && self.shell(&it.service).is_stateless_pod();
+        let from_this = self.clients_to_stop().skip_while(|it| it.service != client.service);
+        for later in from_this.take_while(is_independent).skip(1) {
+            run += &format!("\n{}", self.shell(&later.service).start());
+        }
         // A kubelet may restart many times until its API server answers, so without a `ready` URL it is not waited for.
         if !client.restart || client.ready.is_some() {
             run += &format!("\n{}", shell.wait_until_up(client));
