@@ -78,7 +78,7 @@ async fn describe(access: &HistoryAccess, point: &str) -> String {
     let warnings = Mutex::new(Vec::new());
     let warn = |warning| warnings.lock().unwrap().push(warning);
     let chosen = access.choose_point(&point.parse().unwrap(), at(minute(9000)), &warn).await;
-    format!("{point}: {chosen:?} {warnings:?}")
+    format!("{point}: {chosen:?} {:?}", warnings.lock().unwrap())
 }
 
 fn count(log: &[String], part: &str) -> usize {
