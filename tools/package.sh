@@ -42,7 +42,7 @@ lay_out_files() {
   gzip -9n "$share"/man/man1/*
   write_file "$share/doc/lifeboat/copyright" <LICENSE
   # The runbook must be at hand when nothing else can be reached.
-  cp -r --no-preserve=mode README.md CHANGELOG.md docs "$share/doc/lifeboat"
+  cp -r --no-preserve=mode README.md CHANGELOG.md SECURITY.md docs "$share/doc/lifeboat"
 }
 
 build_deb() {
