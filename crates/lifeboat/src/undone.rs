@@ -111,7 +111,10 @@ impl UndoneSummary {
 
 fn describe(Undone { up_to, changes }: &Undone) -> Vec<String> {
     let LaterState { source, revision, time } = up_to;
-    let deleted = changes.deleted_keys.map(|keys| format!(", {keys} deleted")).unwrap_or_default();
+    let deleted = match changes.deleted_keys {
+        Some(keys) => format!(", {keys} deleted"),
+        None => ", deletions not counted".to_owned(),
+    };
     let time = time.map(|time| format!(" at {time:.0}")).unwrap_or_default();
     let later = if *source == LaterSource::Live { "" } else { "; later changes are not known" };
     let mut lines = vec![
