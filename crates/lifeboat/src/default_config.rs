@@ -47,7 +47,7 @@ pub(crate) fn select(commands: &clap::Command, matches: &ArgMatches) -> Result<(
     let Some(line) = CommandLine::of(commands, matches) else { return Ok(()) };
     let destination = line.destination_url();
     let variable = || setting(None, "LIFEBOAT_CONFIG").map(PathBuf::from);
-    let is_default = match line.path("config").or_else(|| line.path("file")).or_else(variable) {
+    let is_default = match line.config_file().or_else(variable) {
         Some(file) => {
             file == Path::new(DEFAULT_FILE) && !line.names_other_source() && destination.is_none()
         }
@@ -75,7 +75,8 @@ pub(crate) fn select(commands: &clap::Command, matches: &ArgMatches) -> Result<(
     Ok(())
 }
 
-/// The arguments of a command that accepts `--config`.
+/// The arguments of a command that accepts `--config`. They are found by their ids, so each id that
+/// is used here must mean the same in every such command.
 struct CommandLine<'a> {
     command: &'a clap::Command,
     matches: &'a ArgMatches,
@@ -102,6 +103,11 @@ impl<'a> CommandLine<'a> {
 
     fn path(&self, id: &str) -> Option<PathBuf> {
         self.paths(id).pop()
+    }
+
+    /// The value of `--config`, or the operand of `config check`.
+    fn config_file(&self) -> Option<PathBuf> {
+        self.path("config").or_else(|| self.path("config_file"))
     }
 
     /// The destination of `copy`, if it is specified as the URL of a bucket.
@@ -203,5 +209,103 @@ fn restart_with(added: &BTreeMap<String, String>) -> io::Error {
     match env::current_exe() {
         Ok(program) => Command::new(program).arg0(name).args(arguments).envs(added).exec(),
         Err(error) => error,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cli::Cli;
+
+    /// Every command that takes a repository or a config file, with all of its operands.
+    const COMMANDS: &[(&str, &str)] = &[
+        ("backup", "--from-file in.db"),
+        ("list", ""),
+        ("show", "latest"),
+        ("verify", "latest"),
+        ("drill", ""),
+        ("doctor", "data"),
+        ("undelete", "namespace/shop"),
+        ("restore", "--data-dir out"),
+        ("history capture", ""),
+        ("history status", ""),
+        ("history mark", "name"),
+        ("history fill", "data"),
+        ("history base", ""),
+        ("repair", "data"),
+        ("log", "history /prefix"),
+        ("inspect ls", "pods"),
+        ("inspect get", "pod name"),
+        ("inspect versions", "pod/name"),
+        ("inspect deleted", "pods"),
+        ("inspect size", "pods"),
+        ("inspect dump", ""),
+        ("inspect serve", ""),
+        ("kubectl", "get pods"),
+        ("diff", "pods --against live"),
+        ("export", "out.tar.gz --format k0s"),
+        ("prune", ""),
+        ("keep", "latest --as pin"),
+        ("copy", "latest --to ./copied"),
+        ("rekey", "latest"),
+        ("recover plan", "prod.yaml"),
+        ("recover run", "prod.yaml"),
+        ("status", ""),
+        ("console", ""),
+        ("serve", ""),
+        ("config check", ""),
+    ];
+
+    fn may_use_default(line: &str) -> bool {
+        let commands = Cli::build_commands();
+        let words = ["lifeboat"].into_iter().chain(line.split_whitespace());
+        let matches = commands.clone().try_get_matches_from(words).expect(line);
+        CommandLine::of(&commands, &matches)
+            .is_some_and(|line| line.config_file().is_none() && !line.names_other_source())
+    }
+
+    fn list_commands_with_repository(command: &clap::Command, path: &str) -> Vec<String> {
+        let visible = command.get_subcommands().filter(|below| !below.is_hide_set());
+        let below = visible.flat_map(|below| {
+            list_commands_with_repository(below, format!("{path} {}", below.get_name()).trim())
+        });
+        let mut flags = command.get_arguments().filter_map(clap::Arg::get_long);
+        let has_repository = flags.any(|flag| ["repo", "config"].contains(&flag));
+        below.chain(has_repository.then(|| path.to_owned())).collect()
+    }
+
+    #[test]
+    fn every_command_with_a_repository_uses_the_default_file() {
+        for (command, operands) in COMMANDS {
+            let line = format!("{command} {operands}");
+            assert!(may_use_default(&line), "{line}");
+            assert!(
+                !may_use_default(&format!("{command} --config other.yaml {operands}")),
+                "{line}"
+            );
+        }
+        // `init` writes the file, and etcdctl's commands behave the same on every host.
+        for command in list_commands_with_repository(&Cli::build_commands(), "") {
+            let is_exempt = command == "init" || command.starts_with("snapshot ");
+            let is_listed = COMMANDS.iter().any(|(listed, _)| *listed == command);
+            assert!(is_exempt || is_listed, "{command}");
+        }
+    }
+
+    #[test]
+    fn a_command_that_names_another_source_does_not() {
+        for line in [
+            "export out.db --repo ./other",
+            "export out.db --from in.db",
+            "restore in.db --data-dir out",
+            "prune --repo s3://other",
+            "backup --repo ./other",
+            "log .",
+            "recover plan prod.yaml --backup in.db",
+            "config check other.yaml",
+            "snapshot save out.db",
+        ] {
+            assert!(!may_use_default(line), "{line}");
+        }
     }
 }

@@ -24,7 +24,7 @@ use std::path::{Path, PathBuf};
 #[command(verbatim_doc_comment)]
 pub(crate) struct ConfigCheckArgs {
     /// Config file (YAML) [default: /etc/lifeboat/lifeboat.yaml]
-    #[arg(value_name = "FILE", conflicts_with = "config")]
+    #[arg(id = "config_file", value_name = "FILE", conflicts_with = "config")]
     file: Option<PathBuf>,
 
     /// Same as FILE [env: LIFEBOAT_CONFIG]

@@ -143,6 +143,8 @@ fn the_default_file_is_read_only_when_nothing_else_is_named() {
         lifeboat verify
         lifeboat prune --keep-last 1
         lifeboat restore --data-dir restored
+        lifeboat export default.db
+        lifeboat export named.db --repo disk
         fails 4 127.0.0.1:1 lifeboat backup
         LIFEBOAT_CONFIG= fails 2 'no repository specified' lifeboat list
         lifeboat backup --from-file $SNAPSHOT --cluster other --repo relative
@@ -236,7 +238,7 @@ fn the_default_file_selects_only_its_own_clusters_in_a_shared_repository() {
         count() { lifeboat list | grep -c "^$1,"; }
         add other; add other
         for command in show prune verify 'keep latest --as pin' 'history base' \
-            'history mark m' 'restore --data-dir restored' 'copy --all --to ./copied'; do
+            'history mark m' 'restore --data-dir restored' 'export out.db' 'copy --all --to ./copied'; do
             fails 1 'it has: other' lifeboat $command
         done
         lifeboat show --cluster other
