@@ -149,8 +149,8 @@ tell "10. Lifeboat refuses to replace a healthy cluster:"
 run etcdctl put /greeting "hello from the cluster that came back"
 ! run lifeboat recover run prod.yaml --backup "$BACKUP" --yes || { echo "lifeboat should have refused to replace a healthy cluster." >&2; exit 1; }
 
-tell "   --even-though-healthy overrides that check. You can roll a run back until you commit it:"
-run lifeboat recover run prod.yaml --backup "$BACKUP" --yes --even-though-healthy 2>regret.log
+tell "   --allow-healthy overrides that check. You can roll a run back until you commit it:"
+run lifeboat recover run prod.yaml --backup "$BACKUP" --yes --allow-healthy 2>regret.log
 run etcdctl get /greeting
 runbook rollback --yes
 until_healthy

@@ -483,8 +483,8 @@ mod tests {
     }
 
     #[test]
-    fn renamed_flags_are_accepted_under_both_names() {
-        for (command, released, alias) in [
+    fn renamed_flags_are_accepted_under_both_names_and_shown_under_the_new_one() {
+        for (command, old, new) in [
             ("prune", "--began-anew=newest", "--first-after-reset=newest"),
             ("recover run c.yaml", "--patience=5s", "--retry-for=5s"),
             ("recover run c.yaml", "--even-though-healthy", "--allow-healthy"),
@@ -496,7 +496,11 @@ mod tests {
                 let line = format!("lifeboat {command} {flag}");
                 format!("{:?}", Cli::try_parse_from(line.split(' ')).unwrap().command)
             };
-            assert_eq!(parse(released), parse(alias));
+            assert_eq!(parse(old), parse(new));
+            let line = format!("lifeboat {command} --help");
+            let help = Cli::try_parse_from(line.split(' ')).unwrap_err().to_string();
+            let is_shown = |flag: &str| help.contains(flag.split('=').next().unwrap());
+            assert!(is_shown(new) && !is_shown(old), "{help}");
         }
     }
 }

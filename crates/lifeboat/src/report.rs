@@ -200,7 +200,7 @@ pub(crate) fn in_flags(advice: &Advice) -> String {
             Means::BumpRevision => "--bump-revision",
             Means::StateDir => "--state-dir",
             Means::FromMember => "--from-member",
-            Means::EvenThoughHealthy => "--even-though-healthy",
+            Means::EvenThoughHealthy => "--allow-healthy",
             Means::EncryptionConfig => if_accepted("--encryption-config")?,
         })
     })

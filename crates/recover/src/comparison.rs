@@ -227,7 +227,7 @@ fn compare_times(best: &SurvivingData, backup: &ChosenBackup, flag: &str) -> Str
         (None, _) => format!("Whether {label}'s data is newer than the backup is not known."),
     };
     format!(
-        "{order} To read its revision, pass --ask (copies the lifeboat binary to the hosts); {flag}"
+        "{order} To read its revision, pass --query-etcd (copies the lifeboat binary to the hosts); {flag}"
     )
 }
 
@@ -405,7 +405,10 @@ What there is to restore from (*: used by this plan)
         let mut plan = example_plan();
         plan.survivors = vec![example_survivor("m2", 150, 3, 200)];
         (plan.survivors[0].held.revision, plan.survivors[0].held.log) = (None, None);
-        says(&plan, &["not known", "m2's data was written after the backup started", "--ask"]);
+        says(
+            &plan,
+            &["not known", "m2's data was written after the backup started", "--query-etcd"],
+        );
     }
 
     #[test]
@@ -438,7 +441,7 @@ What there is to restore from (*: used by this plan)
             &plan,
             &[
                 "newer than the backup is not known: the date of a snapshot file may be that of a copy",
-                "--ask",
+                "--query-etcd",
             ],
         );
     }

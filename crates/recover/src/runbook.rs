@@ -155,7 +155,7 @@ pub fn render_summary(plan: &RecoveryPlan, now: Timestamp) -> String {
         line(
             "",
             format!(
-                "not compared: the etcd version of {} is not known; only `run` and `plan --ask` query it, from members that respond",
+                "not compared: the etcd version of {} is not known; only `run` and `plan --query-etcd` query it, from members that respond",
                 not_compared.join(", ")
             ),
         );
@@ -210,7 +210,7 @@ fn describe_bump(plan: &RecoveryPlan) -> &'static str {
         Some(_) => "above any revision that clients can have seen",
         None if plan.bump.recorded.is_some() => "above the latest revision in history",
         None => {
-            "but the latest revision that clients have seen is unknown: no member has responded (`run` and `plan --ask` query the members)"
+            "but the latest revision that clients have seen is unknown: no member has responded (`run` and `plan --query-etcd` query the members)"
         }
     }
 }

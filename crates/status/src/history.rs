@@ -114,7 +114,7 @@ pub(crate) fn check_writers(facts: &ClusterFacts) -> Option<Finding> {
     };
     let help = advise!(
         "stop or rename the other cluster; then, on this one, run `lifeboat backup` and \
-         `lifeboat prune --began-anew BACKUP`, and wait up to five minutes"
+         `lifeboat prune --first-after-reset BACKUP`, and wait up to five minutes"
     );
     Some(Finding::problem(FindingKind::ClusterNameShared, message, help))
 }
@@ -158,7 +158,7 @@ pub(crate) fn check_revision(
         );
         let help = advise!(
             "check whether etcd lost data, and restore `latest` if so; if the cluster was restored \
-             or reinitialised on purpose, run `lifeboat prune --began-anew {}`"
+             or reinitialised on purpose, run `lifeboat prune --first-after-reset {}`"
         );
         let first_base = current.bases[0].id().to_string();
         Finding::problem(FindingKind::RevisionFell, message, help.about(first_base))

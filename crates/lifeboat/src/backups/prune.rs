@@ -52,8 +52,8 @@ pub(crate) struct PruneArgs {
     /// latest and be restored first. The next prune treats them as older. It also confirms that
     /// this cluster takes over a name that another cluster has used.
     #[arg(
-        long,
-        visible_alias = "first-after-reset",
+        long = "first-after-reset",
+        alias = "began-anew",
         value_name = "BACKUP",
         conflicts_with = "dry_run"
     )]

@@ -81,7 +81,7 @@ impl AdoptArgs {
         if !absent.is_empty() {
             stderr_line!(
                 "warning: the run's progress on {} is not known; the next command checks it and \
-                 must reach all hosts (`--patience 10m` waits for a host that is booting)",
+                 must reach all hosts (`--retry-for 10m` waits for a host that is booting)",
                 absent.join(", ")
             );
         }

@@ -41,7 +41,7 @@ pub(super) struct PatienceArgs {
     ///
     /// Without this flag, an unknown host or a refused connection fails immediately if the run has
     /// not started yet.
-    #[arg(long, visible_alias = "retry-for", value_name = "TIME", value_parser = parse_patience)]
+    #[arg(long = "retry-for", alias = "patience", value_name = "TIME", value_parser = parse_patience)]
     patience: Option<Duration>,
 }
 

@@ -51,7 +51,7 @@ pub(super) struct DiscoverArgs {
     cluster: Option<ClusterName>,
 
     /// Do not connect to the hosts; finds only members and URLs
-    #[arg(long, visible_alias = "no-ssh", help_heading = HEADING, conflicts_with = "discover")]
+    #[arg(long = "no-ssh", alias = "no-visit", help_heading = HEADING, conflicts_with = "discover")]
     no_visit: bool,
 
     /// SSH user [default: from the SSH config]

@@ -20,8 +20,8 @@ use recover::{ClusterSurvey, ServingCluster, render_runbook, render_shell_script
 
 /// Print the recovery plan, with every command for every host
 ///
-/// Connects to the hosts and the repository, but changes nothing. Without --ask,
-/// etcd is not queried, so the latest revision that clients saw is unknown.
+/// Connects to the hosts and the repository, but changes nothing. Without
+/// --query-etcd, the latest revision that clients saw is unknown.
 /// For k3s and other distributions, prints their own restore procedure instead.
 ///
 /// Example:
@@ -40,7 +40,7 @@ pub(crate) struct PlanArgs {
     as_shell: bool,
 
     /// Also query etcd and inspect the remaining data; copies lifeboat to the hosts
-    #[arg(long, visible_alias = "query-etcd")]
+    #[arg(long = "query-etcd", alias = "ask")]
     ask: bool,
 
     /// Print the restore procedure of k3s, rke2, k0s, talos, openshift, kops or microk8s
@@ -123,7 +123,7 @@ impl PlanArgs {
         output::print_result(&render(&plan, Timestamp::now()))?;
         if let Some(cluster) = serving {
             stderr_line!(
-                "warning: {cluster}; `lifeboat recover run` refuses to replace the cluster without --even-though-healthy"
+                "warning: {cluster}; `lifeboat recover run` refuses to replace the cluster without --allow-healthy"
             );
             if let Some(cure) = next.suggest_cure(&cluster) {
                 stderr_line!("help: {cure}");

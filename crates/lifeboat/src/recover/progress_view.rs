@@ -91,7 +91,7 @@ fn describe_retry(left: Option<Duration>) -> String {
     match left {
         None => "retrying".to_owned(),
         // The next retry may be the last one.
-        Some(left) => format!("retrying for up to {} s (--patience)", left.as_secs().max(1)),
+        Some(left) => format!("retrying for up to {} s (--retry-for)", left.as_secs().max(1)),
     }
 }
 

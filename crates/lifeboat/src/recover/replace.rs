@@ -45,7 +45,7 @@ pub(crate) struct ReplaceArgs {
     yes: bool,
 
     /// Replace the member even if it is healthy
-    #[arg(long, visible_alias = "allow-healthy")]
+    #[arg(long = "allow-healthy", alias = "even-though-healthy")]
     even_though_healthy: bool,
 
     #[command(flatten)]

@@ -51,7 +51,7 @@ pub(crate) struct RunArgs {
     yes: bool,
 
     /// Proceed even if the cluster is healthy; discards all writes since the backup
-    #[arg(long, visible_alias = "allow-healthy", conflicts_with = "from_member")]
+    #[arg(long = "allow-healthy", alias = "even-though-healthy", conflicts_with = "from_member")]
     even_though_healthy: bool,
 
     #[command(flatten)]
@@ -181,14 +181,14 @@ impl RunArgs {
         let help = match &error {
             ClusterInUse::Serving(cluster) => {
                 let cure = next.suggest_cure(cluster).map(|cure| format!("{cure}\nhelp: "));
-                let discard = "to discard all writes since the backup, pass --even-though-healthy";
+                let discard = "to discard all writes since the backup, pass --allow-healthy";
                 cure.unwrap_or_default() + discard
             }
             ClusterInUse::Doubtful { .. } => "this may be the backup's cluster, reinitialised, \
                 or a different cluster that is in use; to replace it with the backup, pass \
-                --even-though-healthy"
+                --allow-healthy"
                 .to_owned(),
-            _ => format!("{DENIED}; to continue anyway, pass --even-though-healthy"),
+            _ => format!("{DENIED}; to continue anyway, pass --allow-healthy"),
         };
         Err(Failure { exit: Exit::Refused, error: error.into(), help: Some(help) })
     }

@@ -58,7 +58,7 @@ fn a_silent_outlier_is_replaced_and_the_majority_is_not() {
     on_releases(|version| {
         let scene = Scene::start(version, 3, &[]);
         corrupt(&scene, 2);
-        assert_refused(&scene, "replace c.yaml m1 --even-though-healthy", &NAMES_M3);
+        assert_refused(&scene, "replace c.yaml m1 --allow-healthy", &NAMES_M3);
         assert_m3_is_replaced(&scene);
     });
 }
@@ -122,7 +122,7 @@ fn recover_leaves_a_full_cluster_to_doctor() {
 #[test]
 fn a_member_that_the_quorum_needs_is_not_stopped() {
     let scene = Scene::start(Etcd::V3_7, 2, &[]);
-    let replace = "replace c.yaml m2 --even-though-healthy";
+    let replace = "replace c.yaml m2 --allow-healthy";
     assert_refused(&scene, replace, &["stopping m2 would cause quorum loss", "--from-member"]);
     corrupt(&scene, 1);
     assert_refused(&scene, replace, &["no majority agrees", "lifeboat recover run"]);

@@ -75,7 +75,7 @@ fn an_emptied_etcd_fails_until_it_is_declared_as_reinitialised() {
     fs::write(path, manifest.to_string()).unwrap();
     let run = site.assert_failed(site.drill(""), 1, "other").stderr_has(&["was emptied"]);
     let backup = run.json()["point"]["backup"].as_str().unwrap().to_owned();
-    site.run(&format!("prune --keep-last 2 --began-anew {backup}")).ok();
+    site.run(&format!("prune --keep-last 2 --first-after-reset {backup}")).ok();
     site.drill("").ok();
 }
 

@@ -64,7 +64,7 @@ fn what_is_damaged_or_cut_off_on_its_way_is_sent_again() {
 #[ignore = "exhaustive: runs in ./test release"]
 fn a_disk_that_is_full_before_or_while_data_arrive_stops_the_run_and_not_etcd() {
     let scene = Scene::without_clients(EtcdOnHosts::builder(Etcd::V3_7));
-    Run::of(&mut scene.recover("plan", ["--ask"])).ok();
+    Run::of(&mut scene.recover("plan", ["--query-etcd"])).ok();
     // etcd itself needs a little.
     scene.hosts[2].fill_disk(4 << 20);
     let refused = Run::of(&mut scene.run_though_healthy()).code_is(5);

@@ -21,7 +21,7 @@ fn a_healthy_cluster_an_unconfirmed_name_and_unknown_host_keys_are_refused() {
         Scene::without_clients(EtcdOnHosts::builder(Etcd::V3_7).security(Security::Plain));
     let since: Vec<u64> = scene.hosts.iter().map(|host| host.active_since("etcd")).collect();
 
-    scene.run().code_is(5).stderr_has(&["the cluster is healthy", "--even-though-healthy"]);
+    scene.run().code_is(5).stderr_has(&["the cluster is healthy", "--allow-healthy"]);
     untouched(&scene, &since);
 
     // Not even a command line that is complete but for `--yes` goes on without a terminal.
@@ -167,7 +167,7 @@ fn a_run_whose_machine_is_gone_is_taken_back_or_finished_from_another() {
     let back = format!("recover rollback {run}");
     // One host is away: what it may have done, a rollback takes back when it is there again.
     scene.hosts[1].cut_network();
-    let adopted = Run::of(&mut scene.recover("adopt", [&run, "--patience", "0"])).ok();
+    let adopted = Run::of(&mut scene.recover("adopt", [&run, "--retry-for", "0"])).ok();
     let away = ["m2: root@", "cannot be reached", "the run's progress on m2 is not known", &back];
     adopted.stderr_has(&away);
     scene.hosts[1].restore_network();

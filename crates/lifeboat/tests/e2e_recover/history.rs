@@ -60,7 +60,7 @@ fn a_continued_run_and_hosts_that_pull_restore_the_planned_point() {
 
     is_stalled.store(true, Ordering::SeqCst);
     let before = proxy.seen().len();
-    let mut run = WatchedRun::start(&mut recover("run", "--even-though-healthy"));
+    let mut run = WatchedRun::start(&mut recover("run", "--allow-healthy"));
     let fetches = || {
         proxy.seen()[before..].iter().any(|(request, _)| request.is("GET", "/db.")).then_some(())
     };
@@ -75,7 +75,7 @@ fn a_continued_run_and_hosts_that_pull_restore_the_planned_point() {
     capture.kill();
 
     for (at, more, flag) in [
-        ("mark:bad", "--even-though-healthy", "--at mark:good, not mark:bad"),
+        ("mark:bad", "--allow-healthy", "--at mark:good, not mark:bad"),
         ("latest", "--dry-run", "--at mark:good, not latest"),
         ("mark:good", "--backup-cluster=other", "--backup-cluster prod, not other"),
         ("mark:good", "--bump-revision=0", "--bump-revision 1000000000, not 0"),
@@ -83,7 +83,7 @@ fn a_continued_run_and_hosts_that_pull_restore_the_planned_point() {
         let refused = Run::of(&mut recover_at("run", at, more)).code_is(5);
         refused.stderr_has(&[flag, "lifeboat recover rollback"]);
     }
-    Run::of(&mut recover("run", "--even-though-healthy")).ok().stderr_has(&["resuming run"]);
+    Run::of(&mut recover("run", "--allow-healthy")).ok().stderr_has(&["resuming run"]);
     scene.assert_serves_old_data("wanted");
     assert!(scene.client().revision() >= recorded + 1_000_000_000);
 

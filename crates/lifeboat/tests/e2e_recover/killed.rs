@@ -57,7 +57,7 @@ struct Lives {
 impl Lives {
     fn new(scene: Scene) -> Self {
         // The binary is on the hosts from now on, so that runs are alike.
-        Run::of(&mut scene.recover("plan", ["--ask"])).ok();
+        Run::of(&mut scene.recover("plan", ["--query-etcd"])).ok();
         Self { scene, number: 0 }
     }
 

@@ -16,7 +16,7 @@ fn in_every_step_a_host_loses_its_power_and_the_run_goes_on() {
     // The step that was last cut off; one that is gone through again is not.
     let (mut reached, mut all) = (0, 0);
     for _ in 0..20 {
-        let mut run = WatchedRun::start(&mut scene.recover("run", ["--patience", "300s"]));
+        let mut run = WatchedRun::start(&mut scene.recover("run", ["--retry-for", "300s"]));
         while let Some(step) = run.wait_for(|line| number_of(line).0 > reached) {
             (reached, all) = number_of(&step);
             let host = &scene.hosts[reached % 3];
@@ -54,7 +54,7 @@ fn a_host_that_stays_away_ends_the_run_until_it_is_back() {
     let scene = Scene::without_clients(EtcdOnHosts::builder(Etcd::V3_4));
     scene.lose_all_members();
     scene.hosts[1].cut_network();
-    let refused = Run::of(&mut scene.recover("run", ["--patience", "0"])).code_is(4);
+    let refused = Run::of(&mut scene.recover("run", ["--retry-for", "0"])).code_is(4);
     assert!(!refused.stderr.contains("retrying"), "{refused}");
     let by_hand = format!("`ssh -F {} root@10.177.", scene.hosts.ssh_config().display());
     refused.stderr_has(&["m2", "inspect the hosts", &by_hand]);
@@ -69,7 +69,7 @@ fn a_host_that_stays_away_ends_the_run_until_it_is_back() {
     let mut first = true;
     let mut cut_at = |step: &str| {
         let patience = if first { "120s" } else { "5s" };
-        let mut run = scene.recover("run", ["--patience", patience]);
+        let mut run = scene.recover("run", ["--retry-for", patience]);
         // As a shell does with a job.
         let mut run = WatchedRun::start(run.process_group(0));
         if std::mem::take(&mut first) {
@@ -107,7 +107,7 @@ fn a_host_that_stays_away_ends_the_run_until_it_is_back() {
     assert!(status.stdout.contains("MEMBER"), "{status}");
     status.stderr_has(&["cannot determine the status of m2"]);
 
-    let mut again = WatchedRun::start(&mut scene.recover("run", ["--patience", "120s"]));
+    let mut again = WatchedRun::start(&mut scene.recover("run", ["--retry-for", "120s"]));
     waited_for(&mut again);
     again.end().ok();
     scene.assert_serves_backup();

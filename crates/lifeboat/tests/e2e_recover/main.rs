@@ -209,7 +209,7 @@ impl Scene {
 
     /// `recover run` with the flag that allows it on a healthy cluster.
     fn run_though_healthy(&self) -> Command {
-        self.recover("run", ["--even-though-healthy"])
+        self.recover("run", ["--allow-healthy"])
     }
 
     /// Every member is killed, and stays down.

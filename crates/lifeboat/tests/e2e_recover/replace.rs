@@ -208,7 +208,7 @@ fn a_cluster_that_was_restored_takes_a_new_member_on_another_host() {
     let spec = |last: usize| write_spec_on(&scene, &[0, 1, last]);
     scene.save(&scene.cluster.connection_flags());
     let mut restore = lifeboat().command(["recover", "run"]);
-    restore.arg(spec(2)).args(["--yes", "--even-though-healthy", "--agent"]).arg(&scene.agent);
+    restore.arg(spec(2)).args(["--yes", "--allow-healthy", "--agent"]).arg(&scene.agent);
     restore.arg("--backup").arg(scene.snapshot()).arg("--state-dir").arg(&scene.state_dir);
     Run::of(restore.stdin(Stdio::null())).ok();
     client.write_sample();
@@ -352,7 +352,7 @@ fn a_host_that_dies_in_a_replacement_is_not_waited_for_by_a_rollback() {
     run.kill();
     run.end();
     scene.hosts[2].cut_power();
-    let back = Run::of(&mut scene.recover("rollback", ["--patience", "5s"])).ok();
+    let back = Run::of(&mut scene.recover("rollback", ["--retry-for", "5s"])).ok();
     assert!(back.stdout.contains("m3: its host could not be reached"), "{back}");
     assert!(!back.stdout.contains("old data"), "{back}");
     assert!(back.stdout.contains("the old cluster is serving: m1, m2 healthy"), "{back}");
@@ -385,7 +385,7 @@ fn what_would_cost_the_cluster_its_quorum_or_a_healthy_member_is_refused() {
         .stderr_has(&["cannot check whether the cluster is healthy", "etcd.user"]);
     scene.more_etcd = "  user: root\n  password-file: /etc/etcd/password\n".to_owned();
     let healthy = Run::of(&mut replace(&scene, "m3", &["--yes"]));
-    healthy.code_is(5).stderr_has(&["m3 is healthy", "--even-though-healthy"]);
+    healthy.code_is(5).stderr_has(&["m3 is healthy", "--allow-healthy"]);
     let unknown = Run::of(&mut replace(&scene, "m9", &["--yes"]));
     unknown.code_is(2).stderr_has(&["no member m9; it has m1, m2, m3"]);
     let now: Vec<u64> = scene.hosts.iter().map(|host| host.active_since("etcd")).collect();
@@ -394,8 +394,7 @@ fn what_would_cost_the_cluster_its_quorum_or_a_healthy_member_is_refused() {
 
     // Taken back before the member was removed, all is as it was.
     let stop = Gate::before(&scene.hosts[2], "systemctl", "'stop etcd.service'");
-    let mut run =
-        WatchedRun::start(&mut replace(&scene, "m3", &["--yes", "--even-though-healthy"]));
+    let mut run = WatchedRun::start(&mut replace(&scene, "m3", &["--yes", "--allow-healthy"]));
     assert!(run.wait_for(|line| is_step(line) && line.contains("Stop")).is_some());
     stop.wait();
     // Its machine sleeps, as a laptop that is closed. What it finds when it wakes up is no business of its any more.
@@ -410,7 +409,7 @@ fn what_would_cost_the_cluster_its_quorum_or_a_healthy_member_is_refused() {
     run.end().code_is(1).stderr_has(&["this process no longer holds the host lock"]);
     // On its machine, nobody is asked to confirm what is refused.
     let elsewhere = std::mem::replace(&mut scene.state_dir, here);
-    let over = Run::of(&mut replace(&scene, "m3", &["--even-though-healthy"])).code_is(5);
+    let over = Run::of(&mut replace(&scene, "m3", &["--allow-healthy"])).code_is(5);
     over.stderr_has(&["was taken over", &format!("adopt {} {name}", scene.spec().display())]);
     scene.state_dir = elsewhere;
     Run::of(&mut scene.recover("rollback", [""; 0])).ok();

@@ -110,9 +110,12 @@ fn a_member_of_3_5_that_runs_without_quorum_gives_all_that_the_backup_has_not() 
     assert!(line(&plan.stdout, "* the backup").contains("file dated"), "{plan}");
     assert!(plan.stdout.contains("newer than the backup is not known"), "{plan}");
     assert!(line(&plan.stdout, "m2's data, etcd runs").contains("not known"), "{plan}");
-    assert!(plan.stdout.contains("--from-member m2") && plan.stdout.contains("--ask"), "{plan}");
+    assert!(
+        plan.stdout.contains("--from-member m2") && plan.stdout.contains("--query-etcd"),
+        "{plan}"
+    );
 
-    let plan = Run::of(&mut scene.recover("plan", ["--ask"])).ok();
+    let plan = Run::of(&mut scene.recover("plan", ["--query-etcd"])).ok();
     let of_member = line(&plan.stdout, "m2's data, etcd runs");
     assert!(of_member.contains(&format!(" {} ", scene.revision)), "{plan}");
     assert!(line(&plan.stdout, "* the backup").contains("41 revisions that m2 has"), "{plan}");

@@ -21,16 +21,18 @@ fn old_data_that_are_saved_late_are_neither_restored_nor_do_they_push_out_newer_
     let named = repo.run(restore.iter().chain(&["--at", &older])).ok();
     assert!(named.stdout.contains(&format!("restoring {older}")), "{named}");
     assert!(named.stdout.contains("WARNING") && named.stdout.contains(&newer), "{named}");
-    repo.run(["list"]).ok().stderr_has(&["warning: the revision has fallen", "--began-anew"]);
+    repo.run(["list"])
+        .ok()
+        .stderr_has(&["warning: the revision has fallen", "--first-after-reset"]);
     repo.run(["show"]).ok().stderr_has(&["warning: the revision has fallen"]);
 
     repo.run(["prune", "--keep-last", "1", "--min-backups", "1"]).ok();
     assert_eq!(repo.names(), [newer.clone(), older.clone()], "nobody knows which one is needed");
     // The newest is still the one from before.
-    let wrong = repo.run(["prune", "--began-anew", "newest"]).code_is(2);
+    let wrong = repo.run(["prune", "--first-after-reset", "newest"]).code_is(2);
     wrong.stderr_has(&["no earlier backup has a higher revision", "the first backup taken after"]);
-    repo.run(["prune", "--began-anew", &older]).ok();
-    repo.run(["prune", "--began-anew", &older]).ok();
+    repo.run(["prune", "--first-after-reset", &older]).ok();
+    repo.run(["prune", "--first-after-reset", &older]).ok();
     assert_eq!(repo.names(), [older.clone(), newer]);
     let would = repo.run(["prune", "--keep-last", "1", "--dry-run"]).ok();
     assert!(would.stdout.contains("would be removed: prod"), "{would}");

@@ -49,7 +49,7 @@ fn another_cluster_with_a_copied_config_file_neither_takes_the_slot_nor_prunes()
     let restore = lifeboat().run(["restore", "--repo", repo, "--data-dir", text(&restored)]);
     restore.ok().stderr_has(&["come from different clusters"]);
 
-    let confirmed = lifeboat().run(["prune", "--repo", repo, "--began-anew", "latest"]).ok();
+    let confirmed = lifeboat().run(["prune", "--repo", repo, "--first-after-reset", "latest"]).ok();
     let owner =
         format!("now belongs to the cluster with the peer URLs {:?}", clusters[1].peer_url(0));
     assert!(confirmed.stdout.contains(&owner), "{confirmed}");

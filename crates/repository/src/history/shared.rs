@@ -18,7 +18,7 @@ const NOTE_SUFFIX: &str = ".shared";
 /// A capture that has stored nothing for this long is not running.
 const STOPPED_AFTER: SignedDuration = SignedDuration::from_mins(15);
 
-/// An older `--began-anew` is assumed to be about something else.
+/// An older `--first-after-reset` is assumed to be about something else.
 const CONFIRMED_FOR: SignedDuration = SignedDuration::from_hours(1);
 
 /// Two timelines must be live together for longer than a restore or a clock difference explains.
@@ -71,7 +71,7 @@ impl HistoryCatalog {
     }
 
     /// Returns when the successor of a timeline with data from two clusters starts: with a recent
-    /// backup that `--began-anew` has confirmed. That backup then never confirms the successor.
+    /// backup that `--first-after-reset` has confirmed. That backup then never confirms the successor.
     pub fn find_confirmation(
         &self,
         timeline: TimelineId,

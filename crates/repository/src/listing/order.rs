@@ -77,7 +77,7 @@ impl FallenRevision {
         advise!(
             "check whether etcd lost data, and restore the earlier backup if so; if the cluster \
              was reinitialised or rolled back on purpose, record its first backup since then: \
-             `lifeboat prune --began-anew BACKUP`"
+             `lifeboat prune --first-after-reset BACKUP`"
         )
     }
 

@@ -73,7 +73,7 @@ impl SharedName {
     pub fn advice(&self) -> Advice {
         advise!(
             "give each cluster its own name; then, or if this cluster replaces the other, take a \
-             backup of it and pass that to `lifeboat prune --began-anew BACKUP`"
+             backup of it and pass that to `lifeboat prune --first-after-reset BACKUP`"
         )
     }
 }

@@ -280,7 +280,7 @@ fn confirm_cluster(site: &Site) {
     let backup = run_lifeboat(host, &format!("{BACKUP} --json"));
     if backup.code == Some(0) {
         let name = backup.json()["results"][0]["name"].as_str().unwrap().to_owned();
-        run_lifeboat(host, &format!("prune --began-anew {name}"));
+        run_lifeboat(host, &format!("prune --first-after-reset {name}"));
     }
 }
 
