@@ -10,14 +10,22 @@ use crate::{
 };
 use codec::Recipients;
 use repository::ClusterName;
-use setup::{Change, KEY_FILE, SetupPlan, SetupRequest};
-use std::path::{Path, PathBuf};
+use setup::{Change, KEY_FILE, SHEET_FILE, SetupPlan, SetupRequest};
+use std::{
+    fs::File,
+    io::{self, IsTerminal},
+    os::{
+        fd::{AsFd, BorrowedFd},
+        unix::fs::MetadataExt,
+    },
+    path::{Path, PathBuf},
+};
 
 /// Set up encrypted backups and history on an etcd host
 ///
 /// Finds etcd, writes /etc/lifeboat/lifeboat.yaml and a key, and starts the
 /// service. Succeeds once the service has taken and verified a backup, then
-/// prints a recovery sheet. Running it again changes nothing. On the cluster's
+/// writes a recovery sheet. Running it again changes nothing. On the cluster's
 /// other hosts, pass the same repository and key.
 ///
 /// Example:
@@ -53,7 +61,7 @@ pub(crate) struct InitArgs {
     #[arg(long)]
     no_service: bool,
 
-    /// Show the plan without changing anything
+    /// Show the plan and the new config file, without changing anything
     #[arg(long, short = 'n')]
     dry_run: bool,
 
@@ -78,7 +86,7 @@ impl InitArgs {
         let plan = context.block_on(async { Ok(SetupPlan::new(&request).await?) })?;
         if !self.dry_run {
             if !self.yes || !crate::quiet::is_quiet() {
-                stderr_line!("{}", describe_plan(&plan));
+                stderr_line!("{}", self.describe_plan(&request, &plan));
             }
             self.apply(context, &plan)?;
             plan.save_sheet()?;
@@ -92,8 +100,9 @@ impl InitArgs {
                 config: &plan.config,
                 recovery_sheet: &plan.sheet,
             }),
-            _ if self.dry_run => describe_plan(&plan),
-            _ => format!("{}\n", plan.sheet),
+            _ if self.dry_run => self.describe_plan(&request, &plan),
+            _ if is_stdout_captured() => format!("{}\n", plan.sheet),
+            _ => format!("The recovery sheet is in {SHEET_FILE}. Keep a copy off this host.\n"),
         })?;
         // Last, so that they do not scroll away.
         print_warnings(&plan);
@@ -155,22 +164,40 @@ impl InitArgs {
         }
         Ok(())
     }
+
+    fn describe_plan(&self, request: &SetupRequest, plan: &SetupPlan) -> String {
+        let mut text = format!("Found {}.\n", plan.found);
+        if plan.changes.is_empty() {
+            return text + "This host is already set up: nothing to change.\n";
+        }
+        text += "\nPlan:\n";
+        for change in &plan.changes {
+            text += &format!("  - {change}\n");
+            if change.writes_config() && self.dry_run {
+                let settings =
+                    plan.config.lines().filter(|line| !line.trim_start().starts_with('#'));
+                text.extend(settings.map(|line| format!("      {line}\n")));
+            } else if change.writes_config() {
+                text += &format!(
+                    "      cluster {}, repository {} (--dry-run shows all settings)\n",
+                    plan.cluster,
+                    request.repository.as_deref().unwrap_or_default()
+                );
+            }
+        }
+        text
+    }
 }
 
-fn describe_plan(plan: &SetupPlan) -> String {
-    let mut text = format!("Found {}.\n", plan.found);
-    if plan.changes.is_empty() {
-        return text + "This host is already set up: nothing to change.\n";
-    }
-    text += "\nPlan:\n";
-    for change in &plan.changes {
-        text += &format!("  - {change}\n");
-        if change.writes_config() {
-            let settings = plan.config.lines().filter(|line| !line.trim_start().starts_with('#'));
-            text.extend(settings.map(|line| format!("      {line}\n")));
-        }
-    }
-    text
+/// Whether stdout is kept apart from the messages, as in `lifeboat init >sheet`, which saves the
+/// recovery sheet.
+fn is_stdout_captured() -> bool {
+    let identify = |stream: BorrowedFd<'_>| {
+        let metadata = File::from(stream.try_clone_to_owned().ok()?).metadata().ok()?;
+        Some((metadata.dev(), metadata.ino()))
+    };
+    let (stdout, stderr) = (io::stdout(), io::stderr());
+    !stdout.is_terminal() && identify(stdout.as_fd()) != identify(stderr.as_fd())
 }
 
 fn print_warnings(plan: &SetupPlan) {

@@ -260,7 +260,14 @@ fn a_scheduled_drill_passes_in_the_sandbox() {
     std::fs::copy(api_server, host.path("/usr/local/bin/kube-apiserver")).unwrap();
     let namespace = r#"{"kind":"Namespace","apiVersion":"v1","metadata":{"name":"default"}}"#;
     cluster.client().put("/registry/namespaces/default", namespace);
-    host.ssh("lifeboat init --yes --repo /srv/backups").stderr_has(&["lifeboat drill"]);
+    let init = host.ssh("lifeboat init --yes --repo /srv/backups 2>&1");
+    for part in ["repository /srv/backups", "lifeboat drill", "sheet is in /etc/", "own disk"] {
+        assert!(init.stdout.contains(part), "{part} not in\n{init}");
+    }
+    assert!(init.stdout.lines().count() <= 25, "{init}");
+    // The sheet is in its file, and a redirection still saves it.
+    let sheet = host.ssh("cat /etc/lifeboat/recovery-sheet.txt").stdout;
+    assert_eq!(host.ssh("lifeboat init --yes >/srv/sheet && cat /srv/sheet").stdout, sheet + "\n");
     let binaries = format!("etcd: {}, kube-apiserver: kube-apiserver", cluster.server_on_host());
     host.ssh(&format!("sed -i 's|# drill: {{|drill: {{{binaries}, |' /etc/lifeboat/lifeboat.yaml"));
     let check = host.ssh("lifeboat config check");
