@@ -5,6 +5,7 @@ use crate::{
     context::CommandContext,
     interrupt::Interrupt,
     output::{self, Format},
+    progress::start_status_line,
     report::{Exit, Failure},
 };
 use codec::Identities;
@@ -88,6 +89,13 @@ impl DrillArgs {
         };
         let identities = std::sync::LazyLock::new(load_identities);
         let (encryption_config, etcd_prefix) = (self.encryption_config, self.etcd_prefix);
+        // The text report lists the steps, so there they are shown only while the drill runs.
+        let status = (context.format != Format::Json).then(start_status_line);
+        let shown = status.clone();
+        let show_step = move |step: &DrillStep| match &shown {
+            Some(status) => status.set_message(format!("drill running; last step: {}", step.name)),
+            None => info_line!("{}: {}", step.name, step.detail),
+        };
         let outcome = context.block_on(async {
             let repository = Repository::open(store).await?;
             let cluster = one_cluster(&repository, self.cluster.as_ref()).await?;
@@ -106,11 +114,14 @@ impl DrillArgs {
                     encryption_config,
                     etcd_prefix,
                 }),
-                on_step: Arc::new(|step| info_line!("{}: {}", step.name, step.detail)),
+                on_step: Arc::new(show_step),
             };
             Ok(drill.run(Interrupt::watch()?.wait()).await)
-        })?;
-        print_outcome(context, outcome)
+        });
+        if let Some(status) = status {
+            status.finish_and_clear();
+        }
+        print_outcome(context, outcome?)
     }
 }
 

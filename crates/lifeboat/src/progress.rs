@@ -95,6 +95,11 @@ impl ByteProgress {
     }
 }
 
+/// Starts a line that each message replaces. It is shown only on a terminal.
+pub(crate) fn start_status_line() -> ProgressBar {
+    if is_quiet() { ProgressBar::hidden() } else { ProgressBar::new_spinner() }
+}
+
 fn is_line_due(elapsed: Duration, before: u64, after: u64, total: u64) -> bool {
     elapsed >= FIRST_LINE_AFTER && count_lines(after, total) > count_lines(before, total)
 }

@@ -50,6 +50,9 @@ fn authentication_alarms_and_etcd_variables_do_not_get_in_the_way() {
         for text in ["Drill of prod passed\n", "authentication disabled", "Recovery time: "] {
             assert!(run.stdout.contains(text), "{run}");
         }
+        for step in ["choose_point", "start_etcd", "write_read"] {
+            assert!(run.stdout.contains(step) && !run.stderr.contains(step), "{run}");
+        }
     });
 
     let builder = Cluster::builder(Etcd::V3_7).security(Security::Plain).members(1);
