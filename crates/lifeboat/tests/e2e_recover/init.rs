@@ -266,8 +266,8 @@ fn a_scheduled_drill_passes_in_the_sandbox() {
     }
     assert!(init.stdout.lines().count() <= 25, "{init}");
     // The sheet is in its file, and a redirection still saves it.
-    let sheet = host.ssh("cat /etc/lifeboat/recovery-sheet.txt").stdout;
-    assert_eq!(host.ssh("lifeboat init --yes >/srv/sheet && cat /srv/sheet").stdout, sheet + "\n");
+    let saved = host.ssh("lifeboat init --yes >/srv/sheet && cat /srv/sheet").stdout;
+    assert_eq!(saved, host.ssh("cat /etc/lifeboat/recovery-sheet.txt").stdout + "\n");
     let binaries = format!("etcd: {}, kube-apiserver: kube-apiserver", cluster.server_on_host());
     host.ssh(&format!("sed -i 's|# drill: {{|drill: {{{binaries}, |' /etc/lifeboat/lifeboat.yaml"));
     let check = host.ssh("lifeboat config check");
