@@ -127,10 +127,8 @@ tell "6. Check for a data directory that is newer than the backup. The only one 
 runbook left >left.txt 2>&1 || { tail left.txt >&2; exit 1; }
 sed -n '/^What there is/,/^Before/p' left.txt | sed '$d'
 
-tell "7. Review the plan, which lists every command for every host. It starts with:"
-runbook plan >plan.txt 2>&1 || { tail plan.txt >&2; exit 1; }
-head -n 45 plan.txt
-echo "   … and $(($(wc -l <plan.txt) - 45)) more lines."
+tell "7. Review the plan."
+runbook plan
 
 tell "8. Run the recovery. (--yes skips the confirmation prompt.)"
 runbook run --yes

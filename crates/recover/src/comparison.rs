@@ -313,7 +313,8 @@ fn describe_chosen_member(
 mod tests {
     use super::*;
     use crate::{
-        plan::tests::example_plan, render_runbook, render_summary, rescue::tests::example_survivor,
+        PlanDetail, plan::tests::example_plan, render_runbook, render_summary,
+        rescue::tests::example_survivor,
     };
     use etcd_schema::MemberId;
 
@@ -384,7 +385,7 @@ What there is to restore from (*: used by this plan)
             render_summary(&plan, now())
                 .contains("lost      writes that had not yet reached m2 from other members")
         );
-        let text = render_runbook(&plan, now());
+        let text = render_runbook(&plan, now(), PlanDetail::Steps);
         let steps = [
             "Lock the hosts for this run",
             "Stop etcd on m2",

@@ -70,8 +70,8 @@ pub use run::{
     RunEvent, RunReport, RunWatcher, VerifiedCluster,
 };
 pub use runbook::{
-    describe_built_data, describe_membership, describe_rollback, list_old_data, render_runbook,
-    render_shell_script, render_summary, warn_not_serving,
+    PlanDetail, describe_built_data, describe_membership, describe_rollback, list_old_data,
+    render_runbook, render_shell_script, render_summary, warn_not_serving,
 };
 pub use selection::{BackupLocation, select_cluster, select_point};
 pub use source::{ChosenSource, MemberDataError};

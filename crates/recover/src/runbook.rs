@@ -1,50 +1,36 @@
 //! Writes a plan for people: as a numbered runbook, or as a script that works without `lifeboat`.
 
 use crate::{
-    build::BuiltData,
-    comparison::render_comparison,
-    lineage::LineageRelation,
-    plan::RecoveryPlan,
-    rescue::RescueSource,
-    steps::{HostCommands, RunStep, StepKind, list_steps},
-    text::count_revisions,
+    build::BuiltData, comparison::render_comparison, lineage::LineageRelation, plan::RecoveryPlan,
+    rescue::RescueSource, steps::list_steps, text::count_revisions,
 };
-use hosts::{spec::ResolvedHost, ssh::ssh_command_line};
+use hosts::spec::ResolvedHost;
 use jiff::Timestamp;
 use std::fmt::Write as _;
+use step_list::StepList;
 use units::ago;
 
 mod ended;
 mod replace;
 mod script;
+mod step_list;
 
 pub use ended::{describe_rollback, list_old_data, warn_not_serving};
 pub use replace::describe_membership;
 pub use script::render_shell_script;
+pub use step_list::PlanDetail;
 
-/// Writes the plan as a numbered runbook, with the commands of each step on each host.
-pub fn render_runbook(plan: &RecoveryPlan, now: Timestamp) -> String {
+/// Writes the plan as a numbered runbook.
+pub fn render_runbook(plan: &RecoveryPlan, now: Timestamp, detail: PlanDetail) -> String {
     if let Some(replace) = &plan.replace {
-        return replace::render_replacement_runbook(plan, replace);
+        return replace::render_replacement_runbook(plan, replace, detail);
     }
-    let mut text = render_summary(plan, now);
-    let hosts = plan.hosts();
-    text += "\nBefore anything is stopped\n";
-    let mut number = 0;
-    let mut heading = |text: &mut String, title: &str| {
-        number += 1;
-        let _ = writeln!(text, "\n{number}. {title}");
-    };
-    heading(
-        &mut text,
-        &format!(
-            "Check every host: {}, disk space, etcd version, clock, certificates",
-            describe_users(plan, &hosts)
-        ),
-    );
-    for host in &hosts {
-        let _ = writeln!(text, "   {}: {} true", host.label, ssh_command_line(host));
-    }
+    let mut list = StepList::new(plan, detail);
+    list.add_section("Before anything is stopped");
+    list.add_host_check(&format!(
+        "Check every host: {}, disk space, etcd version, clock, certificates",
+        describe_users(plan, &plan.hosts())
+    ));
     let build = match plan.rescue {
         None if plan.backup.replay.is_some() => {
             "Fetch the backup, replay history, verify the result, and build the complete data for all members on this machine"
@@ -57,29 +43,20 @@ pub fn render_runbook(plan: &RecoveryPlan, now: Timestamp) -> String {
         }
     };
     if plan.rescue.is_none() {
-        heading(&mut text, build);
+        list.add_heading(build);
     }
     let mut stopping = false;
     for step in list_steps(plan) {
         if plan.rescue.is_some() && step.id == "send" {
-            heading(&mut text, build);
+            list.add_heading(build);
         }
         if step.id.starts_with("stop-") && !stopping {
             stopping = true;
-            text += "\nDowntime starts here\n";
+            list.add_section("Downtime starts here");
         }
-        heading(&mut text, &step.title);
-        write_commands(&mut text, plan, &hosts, &step);
+        list.add_step(&step);
     }
-    let _ = writeln!(
-        text,
-        "\nTo roll back at any time before `lifeboat recover commit {run}`: lifeboat recover \
-         rollback {run}\n\
-         $RUN is the run's directory on the host: {state}/recover/{run}/MEMBER",
-        run = plan.run,
-        state = hosts.first().map(|host| host.state_dir.display().to_string()).unwrap_or_default(),
-    );
-    text
+    render_summary(plan, now) + &list.finish("")
 }
 
 /// Says as which user the commands run.
@@ -259,53 +236,6 @@ pub fn describe_built_data(built: &BuiltData) -> String {
     format!("built for etcd {}: revision {}, {} bytes", built.target, built.revision, built.bytes)
 }
 
-/// Writes the commands of a step. Hosts with the same commands are listed together.
-fn write_commands(text: &mut String, plan: &RecoveryPlan, hosts: &[ResolvedHost], step: &RunStep) {
-    let mut groups: Vec<(Vec<&str>, String)> = Vec::new();
-    for part in &step.hosts {
-        let host = &hosts[part.host];
-        let shown =
-            shown_commands(plan, step, part).replace(&plan.script_frame(host).run_dir(), "$RUN");
-        match groups.iter_mut().find(|(_, known)| *known == shown) {
-            Some((labels, _)) => labels.push(&host.label),
-            None => groups.push((vec![&host.label], shown)),
-        }
-    }
-    for (labels, shown) in groups {
-        let _ = writeln!(text, "   on {}:", labels.join(", "));
-        for line in shown.lines() {
-            let _ = writeln!(text, "     {line}");
-        }
-    }
-}
-
-/// The commands to show for a step. Where the step needs `lifeboat`, that is what a person would run instead.
-fn shown_commands(plan: &RecoveryPlan, step: &RunStep, part: &HostCommands) -> String {
-    match (step.kind, &part.by_hand) {
-        (StepKind::Fetch, _) => {
-            format!(
-                "# lifeboat fetches the snapshot and verifies its SHA-256, then runs:\n{}",
-                part.run
-            )
-        }
-        (StepKind::Script, _) | (_, None) => part.run.clone(),
-        (StepKind::Send, Some(by_hand)) if plan.replace.is_some() => by_hand.clone(),
-        (StepKind::Send, Some(by_hand)) => {
-            format!(
-                "# lifeboat uploads the data it built; to do this manually, copy the snapshot to $RUN/snapshot.db and run:\n{by_hand}"
-            )
-        }
-        (StepKind::Member(_), Some(by_hand)) => {
-            format!("# lifeboat uses the etcd API; to do this manually:\n{by_hand}")
-        }
-        (StepKind::Verify, Some(by_hand)) => {
-            format!(
-                "# lifeboat checks members, HashKV and alarms, then writes, reads and deletes a test key; to do this manually:\n{by_hand}"
-            )
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -317,7 +247,7 @@ mod tests {
 
     #[test]
     fn the_runbook_says_what_is_lost_and_shows_every_command() {
-        let text = render_runbook(&example_plan(), now());
+        let text = render_runbook(&example_plan(), now(), PlanDetail::Commands);
         for part in [
             "from      00000000000000000100-20261122T150000Z in s3://backups/etcd",
             "started   2026-11-22T15:00:00Z, 60m ago",
@@ -336,10 +266,30 @@ mod tests {
     }
 
     #[test]
+    fn the_short_runbook_has_every_step_and_all_that_is_confirmed() {
+        let plan = example_plan();
+        let text = render_runbook(&plan, now(), PlanDetail::Steps);
+        assert!(text.starts_with(&render_summary(&plan, now())), "{text}");
+        for part in [
+            "Downtime starts here\n  5. Stop the etcd clients [m1, m2: kube-apiserver]\n",
+            "  6. Stop etcd [m1, m2, m3]\n",
+            "lifeboat recover rollback 20261122t160000-12ab\n",
+            "--verbose",
+        ] {
+            assert!(text.contains(part), "{part}\nnot in\n{text}");
+        }
+        let full = render_runbook(&plan, now(), PlanDetail::Commands);
+        for heading in full.lines().filter(|line| line.starts_with(|c: char| c.is_ascii_digit())) {
+            assert!(text.contains(heading), "{heading}\nnot in\n{text}");
+        }
+        assert!(text.lines().count() <= 40 && !text.contains("systemctl"), "{text}");
+    }
+
+    #[test]
     fn the_runbook_says_as_whom_commands_run() {
         let mut plan = example_plan();
         let first = |plan: &RecoveryPlan| {
-            let text = render_runbook(plan, now());
+            let text = render_runbook(plan, now(), PlanDetail::Commands);
             text.lines().find(|line| line.starts_with("1. ")).unwrap().to_owned()
         };
         assert!(first(&plan).contains(": commands as root, disk space"), "{}", first(&plan));

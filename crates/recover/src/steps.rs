@@ -159,6 +159,12 @@ pub(crate) fn make_parent_dirs(plan: &RecoveryPlan, host: &ResolvedHost) -> Stri
     StepBuilder::new(0, plan, host).make_parent_dirs()
 }
 
+/// The names of the clients that are stopped on the host.
+pub(crate) fn list_stopped_clients(plan: &RecoveryPlan, host: &ResolvedHost) -> Vec<String> {
+    let builder = StepBuilder::new(0, plan, host);
+    builder.clients_to_stop().map(|client| client.service.name()).collect()
+}
+
 fn new_step(
     id: &str,
     title: &str,

@@ -58,7 +58,7 @@ impl NextCommands {
         format!("lifeboat recover replace {file} {member}{}", self.state_dir)
     }
 
-    fn run(&self) -> String {
+    pub(super) fn run(&self) -> String {
         format!("lifeboat recover run {}{}", self.spec_file(), self.state_dir)
     }
 

@@ -11,14 +11,17 @@ use super::{
 };
 use crate::{
     context::CommandContext,
+    inspect::command_line::repeat_flags,
     output,
     report::{Exit, Failure},
 };
 use hosts::platform::Platform;
 use jiff::Timestamp;
-use recover::{ClusterSurvey, ServingCluster, render_runbook, render_shell_script};
+use recover::{
+    ClusterSurvey, PlanDetail, RecoveryPlan, ServingCluster, render_runbook, render_shell_script,
+};
 
-/// Print the recovery plan, with every command for every host
+/// Print the recovery plan: the point, what is lost, and the steps
 ///
 /// Connects to the hosts and the repository, but changes nothing. Without
 /// --query-etcd, the latest revision that clients saw is unknown.
@@ -34,6 +37,10 @@ use recover::{ClusterSurvey, ServingCluster, render_runbook, render_shell_script
 pub(crate) struct PlanArgs {
     #[command(flatten)]
     pub(super) cluster: ClusterArgs,
+
+    /// Also print every command for every host
+    #[arg(long, short)]
+    verbose: bool,
 
     /// Print a shell script that needs only ssh and etcd's own tools
     #[arg(long)]
@@ -69,10 +76,12 @@ impl PlanArgs {
         backup: BackupArgs,
         program: ProgramArgs,
         patience: PatienceArgs,
+        verbose: bool,
     ) -> Self {
         let discover = DiscoverArgs::default();
         Self {
             cluster,
+            verbose,
             as_shell: false,
             ask: false,
             platform: None,
@@ -119,16 +128,34 @@ impl PlanArgs {
             let line = ("drill".to_owned(), drills.describe(&plan, Timestamp::now()));
             plan.backup.undone.push(line);
         }
-        let render = if self.as_shell { render_shell_script } else { render_runbook };
-        output::print_result(&render(&plan, Timestamp::now()))?;
-        if let Some(cluster) = serving {
+        if self.as_shell {
+            output::print_result(&render_shell_script(&plan, Timestamp::now()))?;
+        } else {
+            print_runbook(&plan, self.verbose)?;
+        }
+        if let Some(cluster) = &serving {
             stderr_line!(
                 "warning: {cluster}; `lifeboat recover run` refuses to replace the cluster without --allow-healthy"
             );
-            if let Some(cure) = next.suggest_cure(&cluster) {
+            if let Some(cure) = next.suggest_cure(cluster) {
                 stderr_line!("help: {cure}");
             }
         }
-        check_plan(&plan, &self.cluster)
+        check_plan(&plan, &self.cluster)?;
+        if serving.is_none() && !self.as_shell {
+            let flags = [
+                repeat_flags::<BackupArgs>(|_| true),
+                repeat_flags::<ProgramArgs>(|_| true),
+                repeat_flags::<PatienceArgs>(|_| true),
+            ];
+            info_line!("next: {}{}", next.run(), flags.concat());
+        }
+        Ok(())
     }
+}
+
+/// Prints the summary and the steps; with `verbose`, also their commands.
+pub(super) fn print_runbook(plan: &RecoveryPlan, verbose: bool) -> Result<(), Failure> {
+    let detail = if verbose { PlanDetail::Commands } else { PlanDetail::Steps };
+    output::print_result(&render_runbook(plan, Timestamp::now(), detail))
 }

@@ -5,6 +5,7 @@ use super::{
     confirm::{confirm_by_name, unless_interrupted},
     discover::DiscoverArgs,
     next_commands::NextCommands,
+    plan::print_runbook,
     preflight::check_plan,
     progress_view::show_progress,
     run::{explain_broken_run, explain_stop},
@@ -13,7 +14,7 @@ use crate::{context::CommandContext, interrupt::Interrupt, output, report::Failu
 use jiff::Timestamp;
 use recover::{
     AgentAnswer, MemberReplacement, RecoveryPlan, RecoveryRun, ReplaceRequest, list_old_data,
-    render_runbook, render_summary,
+    render_summary,
 };
 use std::time::Instant;
 
@@ -39,6 +40,10 @@ pub(crate) struct ReplaceArgs {
     /// Query the members and print the plan, without changing anything
     #[arg(long, short = 'n')]
     dry_run: bool,
+
+    /// With --dry-run, also print every command for every host
+    #[arg(long, short, requires = "dry_run")]
+    verbose: bool,
 
     /// Skip the confirmation prompt
     #[arg(long)]
@@ -90,13 +95,13 @@ impl ReplaceArgs {
                 }
             }
             if self.dry_run {
-                return output::print_result(&render_runbook(&plan, Timestamp::now()));
+                return print_runbook(&plan, self.verbose);
             }
             (plan, journal)
         } else {
             let plan = unless_interrupted(&interrupt, request.plan(spec, &runs))?;
             if self.dry_run {
-                output::print_result(&render_runbook(&plan, Timestamp::now()))?;
+                print_runbook(&plan, self.verbose)?;
                 return check_plan(&plan, &self.cluster);
             }
             stderr_text!("{}", render_summary(&plan, Timestamp::now()));

@@ -5,7 +5,7 @@ use super::{
     backup::{BackupArgs, BackupSource, read_variables},
     confirm::{confirm_by_name, unless_interrupted},
     next_commands::NextCommands,
-    plan::PlanArgs,
+    plan::{PlanArgs, print_runbook},
     point::HeldPoint,
     preflight::check_plan,
     progress_view::show_progress,
@@ -25,7 +25,7 @@ use jiff::Timestamp;
 use recover::{
     AgentAnswer, BuiltData, ChosenBackup, ClusterInUse, ClusterSurvey, DENIED, Fleet, Journal,
     RecoveryPlan, RecoveryRun, RunError, RunStore, VerifiedCluster, build_member_data,
-    describe_built_data, list_old_data, refuse_cluster_in_use, render_runbook, render_summary,
+    describe_built_data, list_old_data, refuse_cluster_in_use, render_summary,
 };
 use std::time::Instant;
 
@@ -45,6 +45,10 @@ pub(crate) struct RunArgs {
     /// Print the plan, without changing anything
     #[arg(long, short = 'n')]
     dry_run: bool,
+
+    /// With --dry-run, also print every command for every host
+    #[arg(long, short, requires = "dry_run")]
+    verbose: bool,
 
     /// Skip the confirmation prompt
     #[arg(long)]
@@ -71,12 +75,12 @@ impl RunArgs {
         let runs = self.cluster.runs.open_store()?;
         if self.dry_run {
             let Some(plan) = runs.find_resumable(&spec.cluster, None)? else {
-                let Self { cluster, backup, program, patience, .. } = self;
-                return PlanArgs::for_dry_run(cluster, backup, program, patience)
+                let Self { cluster, backup, program, patience, verbose, .. } = self;
+                return PlanArgs::for_dry_run(cluster, backup, program, patience, verbose)
                     .run(context, next);
             };
             self.backup.check_same_source(&plan, next)?;
-            return output::print_result(&render_runbook(&plan, Timestamp::now()));
+            return print_runbook(&plan, self.verbose);
         }
         let lock = runs.lock_cluster(&spec.cluster)?;
         let interrupt = Interrupt::watch()?;

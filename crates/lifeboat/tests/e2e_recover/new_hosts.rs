@@ -32,7 +32,11 @@ fn a_cluster_whose_hosts_are_gone_comes_back_on_new_ones() {
     assert!(plan.stdout.contains("in /var/lib/etcd/n1; no old data"), "{plan}");
     let plan = plan.stderr_has(&["n1: no old data", "n2: the unit etcd is not enabled"]);
     assert!(!plan.stderr.contains("error"), "{plan}");
-    let dry_run = Run::of(&mut scene.recover("run", ["--dry-run"])).ok();
+    assert!(!plan.stdout.contains("systemctl"), "{plan}");
+    let next = format!("next: lifeboat recover run {} --state-dir ", scene.spec().display());
+    plan.stderr_has(&[&next, " --agent "]);
+    let dry_run = Run::of(&mut scene.recover("run", ["--dry-run", "-v"])).ok();
+    assert!(dry_run.stdout.contains("systemctl stop"), "{dry_run}");
     assert!(dry_run.stdout.contains("in /var/lib/etcd/n1; no old data"), "{dry_run}");
 
     // Cut off after the proof, and gone on with when clients have changed and compacted what was compared.

@@ -121,7 +121,7 @@ fn a_member_whose_disk_was_emptied_is_replaced_while_the_others_serve() {
     let data = scene.cluster.data_dir(2);
     lose_last_member(&scene, &format!("rm -rf {data}; systemctl stop kube-apiserver"));
 
-    let plan = Run::of(&mut replace(&scene, "m3", &["--dry-run"])).ok();
+    let plan = Run::of(&mut replace(&scene, "m3", &["--dry-run", "--verbose"])).ok();
     // etcd 3.5.16 forgets that a learner was promoted, so the new member has its vote at once.
     for part in [&format!("member remove {lost}"), "member add m3 --peer-urls", "no write is lost"]
     {
@@ -276,7 +276,7 @@ fn the_clusters_file_is_found_for_a_replacement_too() {
     replace.arg(scene.hosts.ssh_config()).arg("--agent").arg(&scene.agent);
     replace.arg("--state-dir").arg(&scene.state_dir).stdin(Stdio::null());
     let run = Run::of(&mut replace).ok();
-    assert!(run.stdout.contains(&format!("member remove {lost}")), "{run}");
+    assert!(run.stdout.contains(&format!("(ID {lost}) will be permanently removed")), "{run}");
 }
 
 #[test]

@@ -122,7 +122,7 @@ fn a_member_of_3_5_that_runs_without_quorum_gives_all_that_the_backup_has_not() 
     let offer = "Recommended: m2's data, newer than the backup by 41 revisions; to use m2's data instead of the backup: --from-member m2";
     assert!(plan.stdout.contains(offer), "{plan}");
 
-    let plan = Run::of(&mut scene.recover("plan", ["--from-member", "m2"])).ok();
+    let plan = Run::of(&mut scene.recover("plan", ["--from-member", "m2", "--verbose"])).ok();
     line(&plan.stdout, "* m2's data, etcd runs");
     line(&plan.stdout, "the backup");
     for part in ["Stop etcd on m2", "snapshot save", "past the recorded commit index"] {

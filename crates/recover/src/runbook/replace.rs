@@ -1,6 +1,6 @@
 //! Writes the plan of a replacement for people.
 
-use super::write_commands;
+use super::step_list::{PlanDetail, StepList};
 use crate::{
     journal::{JournalLine, JournalLineKind},
     plan::RecoveryPlan,
@@ -8,7 +8,6 @@ use crate::{
     run::RollbackOutcome,
     steps::list_steps,
 };
-use hosts::ssh::ssh_command_line;
 use std::fmt::Write as _;
 
 pub(super) fn render_replacement_summary(
@@ -122,33 +121,25 @@ pub fn describe_membership(plan: &RecoveryPlan, lines: &[JournalLine]) -> Option
 pub(super) fn render_replacement_runbook(
     plan: &RecoveryPlan,
     replace: &MemberReplacement,
+    detail: PlanDetail,
 ) -> String {
-    let mut text = render_replacement_summary(plan, replace);
-    let hosts = plan.hosts();
-    text += "\nBefore anything is changed\n\n\
-             1. Check every host and member: the other members must be healthy and have quorum \
-             without the lost member\n";
-    for host in &hosts {
-        let _ = writeln!(text, "   {}: {} true", host.label, ssh_command_line(host));
-    }
-    text += "\nChanges start here; the other members keep serving\n";
-    for (step, number) in list_steps(plan).iter().zip(2..) {
-        let _ = writeln!(text, "\n{number}. {}", step.title);
-        write_commands(&mut text, plan, &hosts, step);
-    }
-    let _ = writeln!(
-        text,
-        "\nTo roll back at any time before `lifeboat recover commit {run}`: lifeboat recover \
-         rollback {run}\n\
-         Until the lost member is removed, a rollback undoes everything. A removed member \
-         cannot rejoin, so a later rollback removes the new member and moves the old data back, \
-         and the cluster continues with {others} members.\n\
-         $RUN is the run's directory on the host: {state}/recover/{run}/MEMBER",
-        run = plan.run,
-        others = replace.others.len(),
-        state = hosts.first().map(|host| host.state_dir.display().to_string()).unwrap_or_default(),
+    let mut list = StepList::new(plan, detail);
+    list.add_section("Before anything is changed");
+    list.add_host_check(
+        "Check every host and member: the other members must be healthy and have quorum without \
+         the lost member",
     );
-    text
+    list.add_section("Changes start here; the other members keep serving");
+    for step in list_steps(plan) {
+        list.add_step(&step);
+    }
+    let limits = format!(
+        "Until the lost member is removed, a rollback undoes everything. A removed member \
+         cannot rejoin, so a later rollback removes the new member and moves the old data back, \
+         and the cluster continues with {} members.\n",
+        replace.others.len()
+    );
+    render_replacement_summary(plan, replace) + &list.finish(&limits)
 }
 
 fn write_line(text: &mut String, key: &str, value: String) {
@@ -158,7 +149,8 @@ fn write_line(text: &mut String, key: &str, value: String) {
 #[cfg(test)]
 mod tests {
     use crate::{
-        list_steps, plan::tests::example_plan, render_runbook, replace::MemberReplacement,
+        PlanDetail, list_steps, plan::tests::example_plan, render_runbook,
+        replace::MemberReplacement,
     };
     use etcd_schema::{ClusterId, MemberId};
     use std::process::Command;
@@ -179,7 +171,12 @@ mod tests {
 
     #[test]
     fn the_runbook_shows_every_command_and_what_cannot_be_taken_back() {
-        let text = render_runbook(&replacing(), "2026-11-22T16:00:00Z".parse().unwrap());
+        let now = "2026-11-22T16:00:00Z".parse().unwrap();
+        let short = render_runbook(&replacing(), now, PlanDetail::Steps);
+        for part in ["permanently removed", "on m2 [m2: kube-apiserver]", "with 2 members"] {
+            assert!(short.contains(part), "{part}\nnot in\n{short}");
+        }
+        let text = render_runbook(&replacing(), now, PlanDetail::Commands);
         for part in [
             "lost      member m2 (ID ab) will be permanently removed from the cluster",
             "healthy   m1, m3, etcd 3.5.16",
