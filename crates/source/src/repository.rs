@@ -44,8 +44,12 @@ impl RepositoryPoint {
         Ok(point.count_keys().await)
     }
 
-    /// Reads the history of a chosen point to count its keys, and reports a key loss.
+    /// Reads the history of a chosen point to count its keys, and reports a key loss. Does nothing
+    /// if they have been counted.
     pub async fn count_keys(mut self) -> Self {
+        if self.keys.is_some() {
+            return self;
+        }
         match self.access.scan_point(&self.chosen, 0).await {
             Ok((trend, version)) => {
                 self.etcd_version = version;

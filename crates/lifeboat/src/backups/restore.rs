@@ -184,8 +184,12 @@ impl RestoreArgs {
                 fetch_point(context, chosen, interrupt, |watcher| point.fetch_and_count(watcher))
             })
             .transpose()?;
-        let counted = replayed.as_ref().and_then(LoadedPoint::in_repository).unwrap_or(point);
-        let plan = Plan { args: self, point: counted, planned: &planned, bump, rooms, undone };
+        let counted = match replayed.as_ref().and_then(LoadedPoint::in_repository) {
+            Some(counted) => counted.clone(),
+            None => context
+                .block_on(interrupt.cut_short(async { Ok(point.clone().count_keys().await) }))?,
+        };
+        let plan = Plan { args: self, point: &counted, planned: &planned, bump, rooms, undone };
         plan.tell(context, &problems)?;
         files.note.iter().for_each(|note| info_line!("note: {note}"));
         let mut problems = problems.into_iter();

@@ -44,10 +44,12 @@ fn a_mass_deletion_is_reported_with_the_revision_before_it_even_after_later_back
     capture.wait_until_stored(&cluster, cluster.revision());
     capture.stop();
 
-    // A real restore counts the keys during its replay.
-    run(&cluster, "restore --all-members restored")
-        .ok()
-        .stderr_has(&[WARNING, "keys      1, DOWN FROM 101"]);
+    // The first restore counts the keys during its replay. The second is refused before it.
+    for code in [0, 5] {
+        run(&cluster, "restore --all-members restored")
+            .code_is(code)
+            .stderr_has(&[WARNING, "keys      1, DOWN FROM 101"]);
+    }
     for _ in 0..3 {
         let good = plan_last_good_point(&cluster, 1);
         assert_eq!((&good["revision"], &good["keys"]), (&before.into(), &101.into()));
