@@ -42,11 +42,12 @@ impl Drill {
         };
         let (repository, cluster) = (self.repository.clone(), self.cluster.clone());
         let resolving =
-            RepositoryPoint::resolve(repository, cluster, &at, || (self.identities)(), &options);
+            RepositoryPoint::choose(repository, cluster, &at, || (self.identities)(), &options);
         let point = resolving.await.map_err(|error| match DrillError::from(error) {
             error if at.names_key() => error.redact("cannot find the requested change of a key"),
             error => error,
         })?;
+        let point = point.count_keys_lazily().await;
 
         let (chosen, manifest) = (&point.chosen, &point.chosen.backup.manifest);
         let recorded = DrillPoint {

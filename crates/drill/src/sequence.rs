@@ -26,12 +26,9 @@ impl Drill {
             Ok(failure) => failure,
             Err(error) => return recorder.fail("fetch", error.into()).await,
         };
-        // Without a key count, history was not read, and may show another version.
         let mut binary = None;
-        if point.etcd_version.is_some() && (point.keys.is_some() || !point.chosen.replays_changes())
-        {
-            binary =
-                Some(self.choose_etcd(point.etcd_version.as_deref(), scratch, recorder).await?);
+        if let Some(version) = self.find_version_before_fetch(&point, scratch).await {
+            binary = Some(self.choose_etcd(Some(&version), scratch, recorder).await?);
         }
 
         let fetching = async {
@@ -47,15 +44,16 @@ impl Drill {
         };
         let loading = async {
             let loaded = recorder.step("fetch", fetching).await?;
-            let shared = Arc::clone(&point);
+            let replayed = loaded.in_repository().expect("it is of a repository").clone();
             let verifying = run_blocking(move || {
-                let (checked, keys) = data::verify(loaded, &shared)?;
+                let (checked, keys) = data::verify(loaded, &replayed)?;
                 let encrypted = checked.find_encrypted_values()?;
-                Ok(((checked, keys, encrypted), "all pages and records are intact".to_owned()))
+                let detail = "all pages and records are intact".to_owned();
+                Ok(((checked, keys, encrypted, replayed.etcd_version), detail))
             });
             recorder.step("verify", verifying).await
         };
-        let (checked, keys, encrypted) = match loading.await {
+        let (checked, keys, encrypted, version) = match loading.await {
             Ok(loaded) => loaded,
             Err(error) => {
                 damage::record_damage(&error, &point, recorder).await;
@@ -71,7 +69,8 @@ impl Drill {
         let binary = match binary {
             Some(binary) => binary,
             None => {
-                self.choose_etcd(restore::release_of(keys.snapshot()), scratch, recorder).await?
+                let wanted = version.as_deref().or(restore::release_of(keys.snapshot()));
+                self.choose_etcd(wanted, scratch, recorder).await?
             }
         };
 
@@ -108,6 +107,22 @@ impl Drill {
             Some(error) => recorder.fail("check_latest", error).await,
             None => Ok(()),
         }
+    }
+
+    /// History may show an upgrade, so its replay decides the version. But if no etcd fits the
+    /// backup, the history is read first, so that the drill can fail before the download.
+    async fn find_version_before_fetch(
+        &self,
+        point: &RepositoryPoint,
+        scratch: &Scratch,
+    ) -> Option<String> {
+        if !point.chosen.replays_changes() {
+            return point.etcd_version.clone();
+        }
+        if find_etcd(self.etcd.as_deref(), point.etcd_version.as_deref(), scratch).await.is_ok() {
+            return None;
+        }
+        point.access.scan_point(&point.chosen, 0).await.ok()?.1
     }
 
     async fn choose_etcd(

@@ -163,6 +163,11 @@ async fn a_restore_has_the_default_bump_and_the_report_has_its_steps() {
     assert!(report.steps[4].detail.ends_with("bumped to 1000000019"), "{report:?}");
     assert_eq!(report.etcd_version.as_deref(), Some("3.5.16"));
     assert_eq!(report.point.unwrap().keys, Some(8));
+
+    // Only the replay reads the history, so the version is known after it.
+    let (report, _) = Site::new("").drill("latest").await;
+    let steps: Vec<_> = report.steps.iter().map(|step| &*step.name).collect();
+    assert_eq!(steps.join(" "), "choose_point fetch verify find_etcd restore start_etcd");
 }
 
 #[tokio::test]

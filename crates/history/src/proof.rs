@@ -229,7 +229,7 @@ impl HistoryAccess {
         warnings: &mut Vec<String>,
     ) -> Result<Findings, HistoryError> {
         let source = SegmentSource::All(timeline);
-        let (database, mut summary) = match self
+        let (database, mut summary, _) = match self
             .replay(base, source, revisions.last, ReplayPurpose::Proof, &Watcher::none())
             .await
         {

@@ -3,7 +3,7 @@
 //! Segments are fetched here, decoded on a second thread and used on a third, with short queues between them.
 
 use crate::{
-    BlockContent, Checkpoint, ClusterState, HistoryAccess, HistoryError, KeyTrend, RevisionChanges,
+    BlockContent, Checkpoint, ClusterState, HistoryAccess, HistoryError, RevisionChanges,
     run_blocking, time_doubts::is_delayed,
 };
 use codec::Identities;
@@ -99,8 +99,6 @@ pub(crate) struct ReadSummary {
     pub(crate) written: TimeBounds,
     /// Damaged segments that were not needed, because others have their revisions.
     pub(crate) damage: Vec<String>,
-    /// The number of keys over the revisions. Only a replay sets it.
-    pub(crate) key_trend: Option<KeyTrend>,
 }
 
 impl ReadSummary {

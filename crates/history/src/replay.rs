@@ -91,9 +91,9 @@ impl HistoryAccess {
             // One that is left behind expires.
             let _ = self.repository.remove_mark(&self.cluster, &hold).await;
         }
-        let ((database, summary), base) = (replayed?, base.clone());
+        let (replayed, base) = (replayed?, base.clone());
         let name = self.name_point(plan.revision);
-        run_blocking(move || finish_point(database, summary, purpose, &base, &name)).await
+        run_blocking(move || finish_point(replayed, purpose, &base, &name)).await
     }
 
     /// Builds the database at `last`, with the members and alarms of that time.
@@ -104,11 +104,11 @@ impl HistoryAccess {
         last: Revision,
     ) -> Result<Snapshot<Verified>, HistoryError> {
         let source = SegmentSource::Needed(timeline);
-        let (database, summary) =
+        let replayed =
             self.replay(base, source, last, ReplayPurpose::Proof, &Watcher::none()).await?;
         let (base, name) = (base.clone(), self.name_point(last));
         run_blocking(move || {
-            let point = finish_point(database, summary, ReplayPurpose::Proof, &base, &name)?;
+            let point = finish_point(replayed, ReplayPurpose::Proof, &base, &name)?;
             Ok(point.snapshot.verify(point.rule, &mut drop)?)
         })
         .await
@@ -138,7 +138,7 @@ impl HistoryAccess {
         last: Revision,
         purpose: ReplayPurpose,
         watcher: &Watcher,
-    ) -> Result<(ReplayedDatabase, ReadSummary), HistoryError> {
+    ) -> Result<(ReplayedDatabase, ReadSummary, KeyTrend), HistoryError> {
         let fetched = self.fetch_backup(base, watcher).await?;
         let (id, after, dir, watcher) =
             (base.id, base.etcd.revision, self.spool_dir.clone(), watcher.clone());
@@ -158,7 +158,6 @@ impl HistoryAccess {
                 })?;
                 Ok(())
             })?;
-            summary.key_trend = Some(key_trend);
             match summary.joint.zip(sum_last_revision(&base)) {
                 Some(((of_history, segment), of_base)) if of_history != of_base => {
                     Err(HistoryError::Conflict {
@@ -167,7 +166,7 @@ impl HistoryAccess {
                         second: format!("segment {segment}"),
                     })
                 }
-                _ => Ok((database, summary)),
+                _ => Ok((database, summary, key_trend)),
             }
         })
         .await
@@ -184,8 +183,7 @@ impl ReadSummary {
 }
 
 fn finish_point(
-    database: ReplayedDatabase,
-    summary: ReadSummary,
+    (database, summary, key_trend): (ReplayedDatabase, ReadSummary, KeyTrend),
     purpose: ReplayPurpose,
     base: &Manifest,
     name: &std::path::Path,
@@ -237,7 +235,7 @@ fn finish_point(
         checked_at: checked.map(|range| range.last),
         warnings,
         etcd_version,
-        key_trend: summary.key_trend.expect("a replay counts the keys"),
+        key_trend,
         has_old_auth,
         cluster: cluster.cloned(),
     })

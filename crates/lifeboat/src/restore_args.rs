@@ -213,11 +213,14 @@ impl NewClusterArgs {
         planned.notes.extend(planned.lacks_members.then(|| {
             "the manifest lists no members, so they will be read from the snapshot; the plan shows a placeholder".to_owned()
         }));
-        // A real restore reports this as a warning when it chooses the version.
-        let is_noted = self.dry_run && self.target_version.is_none();
-        let release = point.etcd_version.as_deref().filter(|_| is_noted);
-        planned.notes.extend(release.and_then(|it| TargetVersion::nearest(it)?.note(it)));
         Ok(planned)
+    }
+
+    /// A dry run's note on an unsupported etcd version. A real restore warns when it chooses one.
+    pub(crate) fn note_version(&self, point: &RepositoryPoint) -> Option<String> {
+        let is_noted = self.dry_run && self.target_version.is_none();
+        let release = point.etcd_version.as_deref().filter(|_| is_noted)?;
+        TargetVersion::nearest(release)?.note(release)
     }
 
     /// Plans the cluster from the members in the snapshot, and prints its notes.

@@ -90,7 +90,7 @@ impl Source {
         load_identities: impl FnOnce() -> Identities,
         options: &ReadOptions,
     ) -> Result<ResolvedPoint, SourceError> {
-        Ok(self.choose(at, load_identities, options).await?.count_keys().await)
+        Ok(self.choose(at, load_identities, options).await?.count_keys_lazily().await)
     }
 
     /// Like [`resolve`](Self::resolve), without counting the keys of a repository's point.

@@ -28,6 +28,7 @@ pub struct RepositoryPoint {
     /// The point that was requested.
     pub requested: RestorePoint,
     pub(crate) notices: Notices,
+    counts_in_replay: bool,
 }
 
 impl RepositoryPoint {
@@ -58,6 +59,15 @@ impl RepositoryPoint {
             Err(error) => self.report_uncounted(&error),
         }
         self
+    }
+
+    /// Like [`count_keys`](Self::count_keys), but the keys of a point in history are counted by its
+    /// replay, so that the history is read once. The loaded point then has the count.
+    pub async fn count_keys_lazily(self) -> Self {
+        match self.chosen.replays_changes() {
+            true => Self { counts_in_replay: true, ..self },
+            false => self.count_keys().await,
+        }
     }
 
     async fn check_key_loss(&mut self, trend: KeyTrend) {
@@ -99,8 +109,16 @@ impl RepositoryPoint {
             access.identities = load();
         }
         let (etcd_version, requested) = (chosen.backup.manifest.etcd.version.clone(), at.clone());
-        let point =
-            Self { access, chosen, keys: None, key_loss: None, etcd_version, requested, notices };
+        let point = Self {
+            access,
+            chosen,
+            keys: None,
+            key_loss: None,
+            etcd_version,
+            requested,
+            notices,
+            counts_in_replay: false,
+        };
         point.choice_notices().for_each(|notice| point.notices.emit(notice));
         Ok(point)
     }
@@ -152,7 +170,7 @@ impl RepositoryPoint {
         let (base, replay) = (&self.chosen.backup.manifest, self.chosen.replay.as_ref());
         let fetched = self.access.fetch_point(base, replay, &watcher).await?;
         drop(watcher);
-        Ok(self.report_replay(fetched))
+        Ok(self.report_replay(fetched).await)
     }
 
     /// Fetches the point for a restore on this machine, which needs no checksum of a replay.
@@ -160,18 +178,7 @@ impl RepositoryPoint {
         let (base, replay) = (&self.chosen.backup.manifest, self.chosen.replay.as_ref());
         let fetched = self.access.fetch_point_to_restore(base, replay, &watcher).await?;
         drop(watcher);
-        Ok(self.report_replay(fetched))
-    }
-
-    /// Like [`fetch_database`](Self::fetch_database) for a point whose keys are not counted yet.
-    /// The replay counts them, so the history is read only once.
-    pub async fn fetch_and_count(&self, watcher: Watcher) -> Result<LoadedPoint, HistoryError> {
-        let (base, replay) = (&self.chosen.backup.manifest, self.chosen.replay.as_ref());
-        let fetched = self.access.fetch_point_to_restore(base, replay, &watcher).await?;
-        drop(watcher);
-        let mut counted = self.clone();
-        counted.check_key_loss(fetched.key_trend).await;
-        Ok(counted.report_replay(fetched))
+        Ok(self.report_replay(fetched).await)
     }
 
     /// Decodes a point that replays no changes into an empty `file` in the directory `dir`.
@@ -188,13 +195,16 @@ impl RepositoryPoint {
         Ok(LoadedPoint { snapshot, rule: DigestRule::Required, origin, notices })
     }
 
-    fn report_replay(&self, fetched: FetchedPoint) -> LoadedPoint {
+    async fn report_replay(&self, fetched: FetchedPoint) -> LoadedPoint {
+        let mut point = Box::new(Self { etcd_version: fetched.etcd_version, ..self.clone() });
+        if self.counts_in_replay && self.keys.is_none() {
+            Box::pin(point.check_key_loss(fetched.key_trend)).await;
+        }
         let warnings = fetched.warnings.into_iter().map(Notice::Doubt);
         for notice in warnings.chain(fetched.checked_at.map(Notice::ReplayVerified)) {
             self.notices.emit(notice);
         }
-        let FetchedPoint { snapshot, rule, etcd_version, .. } = fetched;
-        let origin = Origin::Repository(Box::new(Self { etcd_version, ..self.clone() }));
+        let (snapshot, rule, origin) = (fetched.snapshot, fetched.rule, Origin::Repository(point));
         LoadedPoint { snapshot, rule, origin, notices: self.notices.clone() }
     }
 }

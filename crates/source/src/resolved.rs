@@ -72,10 +72,10 @@ impl ResolvedPoint {
         }
     }
 
-    /// Counts the keys of a repository's point. The other sources do so while they are read.
-    pub async fn count_keys(self) -> Self {
+    /// See [`RepositoryPoint::count_keys_lazily`]. The other sources count while they are read.
+    pub async fn count_keys_lazily(self) -> Self {
         match self {
-            Self::Repository(point) => Self::Repository(Box::new(point.count_keys().await)),
+            Self::Repository(point) => Self::Repository(Box::new(point.count_keys_lazily().await)),
             other => other,
         }
     }

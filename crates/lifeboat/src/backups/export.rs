@@ -243,7 +243,7 @@ async fn resolve_with_files(
     let watching = source.choose(|| watch_for_archive(file, found.clone()));
     let (point, identity_failure) = watching.await?;
     identity_failure.map_or(Ok(()), Err)?;
-    let point = point.count_keys().await;
+    let point = point.count_keys_lazily().await;
     let mut files = found.get().cloned().zip(identities).map(|(archive, identities)| {
         let on_skipped = |skipped: &LeftOut| stderr_line!("warning: {skipped}");
         SourceFiles::Archive { archive, identities, on_skipped }

@@ -78,16 +78,16 @@ fn name_next_backup(failure: Failure, chosen: &ChosenPoint) -> Failure {
     }
 }
 
-/// Runs a fetch with a progress bar.
-fn fetch_point<F: Future<Output = Result<LoadedPoint, HistoryError>>>(
+/// Fetches the point with a progress bar.
+fn fetch_point(
     context: &CommandContext,
-    chosen: &ChosenPoint,
+    point: &RepositoryPoint,
     interrupt: &Interrupt,
-    fetch: impl FnOnce(Watcher) -> F,
 ) -> Result<LoadedPoint, Failure> {
+    let chosen = &point.chosen;
     context.block_on(interrupt.cut_short(async {
         let watcher = Show::reading(chosen.backup.manifest.db.bytes).watcher();
-        fetch(watcher).await.map_err(|error| match error {
+        point.fetch_database(watcher).await.map_err(|error| match error {
             HistoryError::Fetch(error) => name_next_backup(error.into(), chosen),
             error => error.into(),
         })
@@ -103,11 +103,7 @@ impl RestoreArgs {
         let spool = self.spool()?;
         let source = self.source_args.open(self.source.as_deref(), spool.clone())?;
         let interrupt = Interrupt::watch()?;
-        let (point, identity_failure) = context.block_on(interrupt.cut_short(async {
-            let (point, identity_failure) = source.choose(|| Show::reading(0).watcher()).await?;
-            let is_deferred = point.in_repository().is_some_and(|it| self.replays_before_plan(it));
-            Ok((if is_deferred { point } else { point.count_keys().await }, identity_failure))
-        }))?;
+        let (point, identity_failure) = context.block_on(interrupt.cut_short(source.resolve()))?;
         if let Some(point) = point.in_repository() {
             return self.restore_backup(context, point, identity_failure, &interrupt);
         }
@@ -118,12 +114,6 @@ impl RestoreArgs {
         let undone = self.undone_lookup(context, None);
         let floor = find_live_floor(context, self.source_args.repository.config.as_deref(), None)?;
         self.new_cluster.restore_loaded(context, point, pinned, floor, undone, &interrupt)
-    }
-
-    /// The plan shows the key count and the etcd version, which only the history has. A real
-    /// restore takes them from its replay, instead of reading the history twice.
-    fn replays_before_plan(&self, point: &RepositoryPoint) -> bool {
-        point.chosen.replays_changes() && !self.new_cluster.dry_run
     }
 
     fn margin(&self) -> u64 {
@@ -174,20 +164,27 @@ impl RestoreArgs {
             .or_else(|| point.pin(given_bump, is_relative, Timestamp::now()));
         let bump = pinned.as_ref().map_or(bump, |pinned| pinned.bump);
         problems.extend(self.new_cluster.check_same_on_each_host(&planned, pinned.clone()).err());
-        let undone = match self.undone_lookup(context, Some(&access.cluster)) {
-            Some(lookup) => lookup.run(UndoneSearch::of_point(point), Some(interrupt))?,
-            None => UndoneSummary::default(),
-        };
-        let replayed = (self.replays_before_plan(point) && problems.is_empty())
-            .then(|| {
+        // Only a replay shows whether its result fits the quota and has the current members. It also
+        // finds the key count and the etcd version for the plan.
+        let dry_run = self.new_cluster.dry_run;
+        let replayed = (chosen.replays_changes() && problems.is_empty()).then(|| {
+            if !dry_run {
                 report_choice(point);
-                fetch_point(context, chosen, interrupt, |watcher| point.fetch_and_count(watcher))
-            })
-            .transpose()?;
-        let counted = match replayed.as_ref().and_then(LoadedPoint::in_repository) {
-            Some(counted) => counted.clone(),
-            None => context
-                .block_on(interrupt.cut_short(async { Ok(point.clone().count_keys().await) }))?,
+            }
+            fetch_point(context, point, interrupt)
+        });
+        let replayed = match replayed {
+            // A dry run prints its plan first.
+            Some(Err(failure)) if !dry_run => return Err(failure),
+            replayed => replayed,
+        };
+        let fetched = replayed.as_ref().and_then(|it| it.as_ref().ok()?.in_repository());
+        let counting = async { Ok(fetched.unwrap_or(point).clone().count_keys().await) };
+        let counted = context.block_on(interrupt.cut_short(counting))?;
+        planned.notes.extend(self.new_cluster.note_version(&counted));
+        let undone = match self.undone_lookup(context, Some(&access.cluster)) {
+            Some(lookup) => lookup.run(UndoneSearch::of_point(&counted), Some(interrupt))?,
+            None => UndoneSummary::default(),
         };
         let plan = Plan { args: self, point: &counted, planned: &planned, bump, rooms, undone };
         plan.tell(context, &problems)?;
@@ -197,15 +194,10 @@ impl RestoreArgs {
             problems.for_each(|problem| problem.warn());
             return Err(first);
         }
-        // Only a replay shows whether its result fits the quota and has the current members.
-        if self.new_cluster.dry_run && !chosen.replays_changes() {
-            return Ok(());
+        if dry_run {
+            return replayed.transpose().map(drop);
         }
-        let fetch = || fetch_point(context, chosen, interrupt, |it| point.fetch_database(it));
-        let loaded = replayed.map_or_else(fetch, Ok)?;
-        if self.new_cluster.dry_run {
-            return Ok(());
-        }
+        let loaded = replayed.unwrap_or_else(|| fetch_point(context, point, interrupt))?;
         let checked = loaded.check(print_finding)?;
         warn_of_key_dependencies(&checked, interrupt)?;
         if planned.lacks_members {

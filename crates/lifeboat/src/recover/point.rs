@@ -19,6 +19,8 @@ const HOLD_PATIENCE: Duration = Duration::from_secs(10);
 pub(super) async fn resolve_point(source: OpenedSource) -> Result<Box<RepositoryPoint>, Failure> {
     let (point, identity_failure) = source.resolve().await.map_err(improve_advice)?;
     let ResolvedPoint::Repository(point) = point else { unreachable!("it is a repository") };
+    // The plan needs the key count and the etcd version, and is confirmed before any download.
+    let point = Box::new(point.count_keys().await);
     let (chosen, at) = (&point.chosen, &point.requested);
     if let Some(replay) = &chosen.replay {
         stderr_line!("using {}", replay.describe(at, Timestamp::now()));

@@ -73,7 +73,7 @@ impl OpenedSource {
     /// returned next to the point, so that a plan can list it among its problems.
     pub(crate) async fn resolve(self) -> Result<(ResolvedPoint, Option<Failure>), Failure> {
         let (point, identity_failure) = self.choose(|| Show::reading(0).watcher()).await?;
-        Ok((point.count_keys().await, identity_failure))
+        Ok((point.count_keys_lazily().await, identity_failure))
     }
 
     /// The path of another tool's backup on this machine, and the identities that decrypt it.
