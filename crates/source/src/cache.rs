@@ -18,7 +18,6 @@ use std::{
     path::Path,
     sync::{Arc, Mutex},
 };
-use units::Revision;
 
 const UNPOISONED: &str = "nothing panics under this lock";
 
@@ -32,7 +31,7 @@ impl PointCache {
         Self(Directory::open(parent, notices).map(Arc::new))
     }
 
-    /// Fetches, verifies and indexes a point, with the same notices whether or not it is cached.
+    /// Fetches, verifies and indexes a point, with the same warnings whether or not it is cached.
     /// `watch` is given the download size, and returns the receiver of its progress.
     pub async fn open_point(
         &self,
@@ -47,9 +46,7 @@ impl PointCache {
                 self.store(&id, &keys, facts.clone());
             }
             facts.warnings.into_iter().for_each(|text| notices.emit(Notice::Doubt(text)));
-            if let Some(revision) = facts.replay_verified_at {
-                notices.emit(Notice::ReplayVerified(Revision(revision)));
-            }
+            notices.emit(Notice::Cached(point.chosen.revision()));
             point.etcd_version = facts.etcd_version.or(point.etcd_version);
             return Ok((keys, point));
         }
@@ -141,12 +138,7 @@ fn verify(
 
 fn record_notices(facts: Arc<Mutex<Facts>>, receiver: Notices) -> Notices {
     Notices::new(move |notice| {
-        let mut facts = facts.lock().expect(UNPOISONED);
-        match &notice {
-            Notice::ReplayVerified(revision) => facts.replay_verified_at = Some(revision.0),
-            other => facts.warnings.extend(other.to_warning()),
-        }
-        drop(facts);
+        facts.lock().expect(UNPOISONED).warnings.extend(notice.to_warning());
         receiver.emit(notice);
     })
 }

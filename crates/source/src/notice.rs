@@ -32,6 +32,8 @@ pub enum Notice {
     KeyLoss(KeyLoss),
     /// The replayed history matched etcd's HashKV at this revision.
     ReplayVerified(Revision),
+    /// The point at this revision comes from the cache, so its stored objects were not read.
+    Cached(Revision),
     /// What was taken from a chain of etcd-backup-restore.
     ChainReplayed {
         /// The name of the full snapshot.

@@ -16,6 +16,9 @@ pub(crate) fn print_notices() -> Notices {
         Notice::ReplayVerified(revision) => info_line!(
             "replayed history: the HashKV at revision {revision} matches the one that etcd reported"
         ),
+        Notice::Cached(revision) => info_line!(
+            "revision {revision} comes from the cache; it was not read from the repository again"
+        ),
         Notice::ChainReplayed { base, revisions, received } => {
             let deltas = if revisions.is_empty() {
                 String::new()

@@ -6,7 +6,9 @@ use std::{
     os::unix::fs::{FileExt, PermissionsExt},
     path::{Path, PathBuf},
 };
-use testbed::fixtures::fixture;
+use testbed::{Tool, fixtures::fixture};
+
+const CACHED: &str = "comes from the cache; it was not read from the repository again";
 
 /// Lists the files below a directory whose names contain `part`.
 fn find(directory: &Path, part: &str) -> Vec<PathBuf> {
@@ -42,21 +44,25 @@ fn a_cached_backup_is_not_downloaded_and_a_damaged_entry_is_replaced() {
     let flag = format!(" --cache-dir {}", cache.display());
     let expected = read("a", "").ok();
     assert_eq!(fs::read_dir(root).unwrap().count(), 1, "nothing is kept by default");
-    let check = || {
+    let check = |is_cached: bool| {
         let run = read("a", &flag).ok();
-        assert_eq!((&run.stdout, &run.stderr), (&expected.stdout, &expected.stderr));
+        let (notes, rest): (Vec<_>, Vec<_>) =
+            run.stderr.lines().partition(|it| it.contains(CACHED));
+        assert_eq!(notes.len(), usize::from(is_cached), "{run}");
+        assert_eq!(run.stdout, expected.stdout);
+        assert_eq!(rest, Vec::from_iter(expected.stderr.lines()));
     };
-    check();
+    check(false);
     let files = find(&cache, "");
     assert_eq!(files.len(), 2);
     for file in &files {
         let intact = fs::read(file).unwrap();
         flip_byte(file);
-        check();
+        check(false);
         assert!(fs::read(file).unwrap() == intact);
         for length in [0, intact.len() / 2] {
             fs::write(file, &intact[..length]).unwrap();
-            check();
+            check(false);
         }
         let mode = |path: &Path| fs::metadata(path).unwrap().permissions().mode() & 0o777;
         assert_eq!((mode(file), mode(file.parent().unwrap())), (0o600, 0o700));
@@ -66,7 +72,20 @@ fn a_cached_backup_is_not_downloaded_and_a_damaged_entry_is_replaced() {
     let objects = find(&root.join("repo/a"), ".zst");
     objects.iter().for_each(|object| flip_byte(object));
     read("a", "").code_is(3);
-    check();
+    check(true);
+}
+
+#[test]
+fn a_cached_point_in_history_claims_no_verification() {
+    let directory = tempfile::tempdir().unwrap();
+    let (root, archive) = (directory.path(), fixture("history-format-2.tar.gz"));
+    Tool::new("tar").run(["-xf".as_ref(), &*archive, "-C".as_ref(), root]).ok();
+    let line = format!("inspect ls --repo {0}/repo --cache-dir {0}/cache", root.display());
+    for is_cached in [false, true] {
+        let run = lifeboat(&line).ok();
+        let found = [CACHED, "HashKV"].map(|words| run.stderr.contains(words));
+        assert_eq!(found, [is_cached, !is_cached], "{run}");
+    }
 }
 
 #[test]

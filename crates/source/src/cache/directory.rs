@@ -47,7 +47,6 @@ pub(super) struct Facts {
     /// Whether the snapshot was compared with its manifest's key count and hashes.
     pub(super) is_compared: bool,
     pub(super) warnings: Vec<String>,
-    pub(super) replay_verified_at: Option<i64>,
     pub(super) etcd_version: Option<String>,
 }
 
