@@ -82,19 +82,23 @@ fn remove_tree(path: &Path) -> io::Result<()> {
         .or_else(|_| make_writable(path).and_then(|()| fs::remove_dir_all(path)))
 }
 
+/// Returns true for a directory, not a link to one, that only this user can access.
+pub fn is_private_directory(path: &Path) -> bool {
+    let user = rustix::process::geteuid().as_raw();
+    path.symlink_metadata().is_ok_and(|it| it.is_dir() && it.uid() == user && it.mode() & 0o77 == 0)
+}
+
 /// Removes this user's unlocked directories with this prefix from `parent`.
 pub fn remove_leftovers(parent: &Path, prefix: &str) {
     // The lock of a process on another host would not be visible.
     if has_only_local_locks(parent) {
         return;
     }
-    let user = rustix::process::geteuid().as_raw();
     for entry in fs::read_dir(parent).into_iter().flatten().flatten() {
         let name = entry.file_name();
         let suffix = name.to_str().and_then(|name| name.strip_prefix(prefix));
-        let is_ours = |it: fs::Metadata| it.is_dir() && it.uid() == user && it.mode() & 0o77 == 0;
         if suffix.is_some_and(|suffix| suffix.len() == RANDOM_CHARACTERS)
-            && entry.metadata().is_ok_and(is_ours)
+            && is_private_directory(&entry.path())
             && let Ok(handle) = File::open(entry.path())
             && matches!(try_lock(&handle), Ok(LockOutcome::Locked))
         {

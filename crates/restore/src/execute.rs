@@ -14,16 +14,12 @@ use crate::{
 };
 use bolt::{Db, Mapped};
 use etcd_raftfiles::restore::RestoredCluster;
-use rustix::fs::{AtFlags, CWD, linkat};
 use snapshot::{Depth, Output, Snapshot, Verified};
 use std::{
     fs::{File, OpenOptions, Permissions},
     io::{self, Write},
     ops::ControlFlow,
-    os::{
-        fd::AsRawFd,
-        unix::fs::{OpenOptionsExt, PermissionsExt},
-    },
+    os::unix::fs::{OpenOptionsExt, PermissionsExt},
     path::{Path, PathBuf},
 };
 
@@ -178,11 +174,8 @@ impl RestorePlan<'_> {
         if !self.may_adopt() {
             return Ok(None);
         }
-        let named = self.source.try_clone_file().ok().filter(|file| {
-            let from = format!("/proc/self/fd/{}", file.as_raw_fd());
-            linkat(CWD, from, CWD, path, AtFlags::SYMLINK_FOLLOW).is_ok()
-        });
-        let Some(file) = named else {
+        let file = self.source.try_clone_file().ok();
+        let Some(file) = file.filter(|file| durable::link_open_file(file, path).is_ok()) else {
             check_space(path, self.destination.path(), self.source.db().size())?;
             return Ok(None);
         };

@@ -26,7 +26,9 @@ const SETTLED_SECONDS: u32 = 5;
 const GRACE_SECONDS: u32 = 30;
 /// The same three waits for Kubernetes' own clients of etcd, which have nothing to save. Without
 /// etcd, an API server would use all of its grace period.
-const STATELESS_SECONDS: (u32, u32, u32) = (1, 2, 1);
+const STATELESS_KUBELET_SECONDS: u32 = 1;
+const STATELESS_SETTLED_SECONDS: u32 = 2;
+const STATELESS_GRACE_SECONDS: u32 = 1;
 /// The names of their containers.
 const STATELESS: [&str; 3] = ["kube-apiserver", "kube-controller-manager", "kube-scheduler"];
 /// How many bytes of a process's name the kernel keeps.
@@ -105,7 +107,7 @@ impl ServiceScript<'_> {
     pub(super) fn stop_pod(&self, manifest: &Path, seconds: u32) -> String {
         let containers = self.pod_containers();
         let (delay, settled, grace) = if self.is_stateless_pod() {
-            STATELESS_SECONDS
+            (STATELESS_KUBELET_SECONDS, STATELESS_SETTLED_SECONDS, STATELESS_GRACE_SECONDS)
         } else {
             (KUBELET_SECONDS, SETTLED_SECONDS, GRACE_SECONDS)
         };

@@ -1,7 +1,7 @@
 //! The flags of every command that looks inside a point.
 
 use crate::{
-    backups::spool_dir,
+    backups::{setting, spool_dir},
     context::CommandContext,
     report::Failure,
     source_args::{SourceArgs, report_choice},
@@ -111,8 +111,8 @@ impl ViewArgs {
         let spool = spool_dir(self.spool_dir.as_ref(), &self.source_args.repository)?;
         let source = self.source_args.open(self.from.as_deref(), spool)?;
         let mut inspector = source.into_inspector(self.etcd_prefix.clone()).await?;
-        let variable = || std::env::var_os("LIFEBOAT_CACHE_DIR").map(PathBuf::from);
-        match self.cache_dir.clone().or_else(variable).filter(|it| !it.as_os_str().is_empty()) {
+        let variable = || setting(None, "LIFEBOAT_CACHE_DIR").map(PathBuf::from);
+        match self.cache_dir.clone().or_else(variable) {
             Some(directory) => {
                 inspector.cache = PointCache::new(&directory, inspector.options.notices.clone());
             }

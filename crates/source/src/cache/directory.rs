@@ -12,16 +12,12 @@
 use super::UNPOISONED;
 use crate::{KeyView, Notice, Notices, SourceError};
 use crc_fast::CrcAlgorithm;
-use rustix::fs::{AtFlags, CWD, linkat};
 use snapshot::{Fetched, Sha256Digest, Snapshot, SurveyTotals, Verified};
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs::{self, DirBuilder, File, Permissions},
     io::{self, ErrorKind, Read, Write},
-    os::{
-        fd::AsRawFd,
-        unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt},
-    },
+    os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt},
     path::{Path, PathBuf},
     sync::{Mutex, Once},
     time::SystemTime,
@@ -76,8 +72,7 @@ impl Directory {
 
     fn create(&self) -> io::Result<()> {
         DirBuilder::new().recursive(true).mode(0o700).create(&self.path)?;
-        let found = fs::symlink_metadata(&self.path)?;
-        if !found.is_dir() || found.uid() != user_id() || found.mode() & 0o077 != 0 {
+        if !backup::scratch::is_private_directory(&self.path) {
             return Err(io::Error::other("it must be a directory of this user, with mode 0700"));
         }
         Ok(())
@@ -162,9 +157,8 @@ impl Directory {
             return Err(io::Error::other("less than twice the database size is free"));
         }
         let file = snapshot.try_clone_file().map_err(io::Error::other)?;
-        let open_file = format!("/proc/self/fd/{}", file.as_raw_fd());
         let is_linked = file.set_permissions(Permissions::from_mode(0o600)).is_ok()
-            && linkat(CWD, open_file.as_str(), CWD, path, AtFlags::SYMLINK_FOLLOW).is_ok();
+            && durable::link_open_file(&file, path).is_ok();
         if is_linked { Ok(()) } else { write_new(path, snapshot.database()) }
     }
 
