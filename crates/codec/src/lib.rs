@@ -146,7 +146,7 @@ pub enum CodecError {
     #[error("cannot decompress {object}")]
     Frame { object: String, source: FrameError },
     /// It cannot be encrypted, or is not what age wrote.
-    #[error("cannot encrypt or decrypt {object}")]
+    #[error("{}", describe_seal_error(.object, .source))]
     Seal { object: String, source: SealError },
     /// None of the identities opens it.
     #[error("cannot decrypt {object}: it is encrypted to {recipients}", recipients = .recipients.join(", "))]
@@ -167,6 +167,13 @@ pub enum CodecError {
     /// The machine gives no thread.
     #[error("cannot start a thread")]
     Thread(#[source] io::Error),
+}
+
+fn describe_seal_error(object: &str, error: &SealError) -> String {
+    match error.is_damage() {
+        true => format!("the stored object {object} is damaged"),
+        false => format!("cannot encrypt or decrypt {object}"),
+    }
 }
 
 impl CodecError {

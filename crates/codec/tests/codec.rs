@@ -279,6 +279,22 @@ async fn who_has_not_the_key_learns_who_has() {
     }
 }
 
+#[tokio::test]
+async fn a_damaged_encrypted_object_is_not_reported_as_a_wrong_key() {
+    let folder = Folder::new();
+    let expected = folder.put("db.zst.age", b"secret", &encoding(true)).await;
+    let whole = folder.bytes("db.zst.age");
+    // The header's first line, the recipient's stanza and the last chunk.
+    for at in [0, 50, whole.len() - 1] {
+        let mut bytes = whole.clone();
+        bytes[at] ^= 1;
+        folder.damage("db.zst.age", &bytes);
+        let error = get(&folder.store, "db.zst.age", &expected, &identities(0)).await.unwrap_err();
+        assert!(error.is_damage(), "{at}: {error:?}");
+        assert_eq!(error.to_string(), "the stored object db.zst.age is damaged", "{at}");
+    }
+}
+
 /// An input that waits for its turn, and tells when it is gone.
 struct Tail {
     turns: mpsc::Receiver<Vec<u8>>,
