@@ -1,7 +1,7 @@
 //! The connection to Kubernetes: as the pod's ServiceAccount, or as KUBECONFIG says.
 
 use crate::{error::OperatorError, failure::Failure};
-use kube::{Client, Config};
+use kube::{Client, Config, config::Kubeconfig};
 
 /// Connects to Kubernetes. Returns the client and the namespace that is its own.
 pub async fn create_client() -> Result<(Client, String), OperatorError> {
@@ -12,7 +12,12 @@ pub async fn create_client() -> Result<(Client, String), OperatorError> {
             "run in a pod with a ServiceAccount, or set KUBECONFIG",
         )
     };
-    let config = Config::infer().await.map_err(|error| unknown(&error))?;
+    let mut config = Config::infer().await.map_err(|error| unknown(&error))?;
+    if let Ok(file) = Kubeconfig::read()
+        && let Ok(loaded) = undelete::api::load_kubeconfig(file, None).await
+    {
+        config.proxy_url = loaded.proxy_url;
+    }
     let (namespace, address) = (config.default_namespace.clone(), config.cluster_url.to_string());
     let client = Client::try_from(config).map_err(|error| unknown(&error))?;
     match client.apiserver_version().await {

@@ -1,7 +1,13 @@
 //! `lifeboat undelete` without a cluster.
 
 use super::on_fixture;
-use std::fs;
+use std::{
+    fs,
+    io::{BufRead, BufReader},
+    net::TcpListener,
+    sync::mpsc,
+};
+use testbed::{Run, Tool, fixtures::fixture};
 
 #[test]
 fn old_and_new_releases_yield_manifests_without_uids() {
@@ -85,4 +91,38 @@ fn manifests_come_with_complete_commands_and_no_claims_about_the_cluster() {
     let volume = run.stdout.split("create  persistentvolumes ").nth(1).unwrap().lines().next();
     assert!(run.stderr.contains(&format!("kubectl patch pv {} -p", volume.unwrap())), "{run}");
     assert!(!run.stderr.contains("probably gone"), "{run}");
+}
+
+#[test]
+fn the_api_server_is_reached_through_the_proxy() {
+    for is_in_kubeconfig in [false, true] {
+        let proxy = TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("http://{}", proxy.local_addr().unwrap());
+        let (sender, requests) = mpsc::channel();
+        std::thread::spawn(move || {
+            let mut lines = BufReader::new(proxy.accept().unwrap().0).lines();
+            sender.send(lines.next().unwrap().unwrap()).unwrap();
+        });
+        // The proxy's own address is no exception, and `proxy-url` has none at all.
+        let (configured, variable, no_proxy) =
+            if is_in_kubeconfig { (&*url, "", "*") } else { ("", &*url, "127.0.0.1") };
+        let cluster = serde_json::json!({
+            "server": "https://api.invalid:6443",
+            "insecure-skip-tls-verify": true,
+            "proxy-url": configured,
+        });
+        let kubeconfig = serde_json::json!({
+            "current-context": "a",
+            "contexts": [{"name": "a", "context": {"cluster": "a"}}],
+            "clusters": [{"name": "a", "cluster": cluster}],
+        });
+        let file = tempfile::NamedTempFile::new().unwrap();
+        fs::write(file.path(), kubeconfig.to_string()).unwrap();
+        let line = "undelete pv --at latest --dry-run --from 1.37/snapshot.db.zst --kubeconfig";
+        let mut command = Tool::new(env!("CARGO_BIN_EXE_lifeboat")).command(line.split(' '));
+        command.arg(file.path()).env("HTTPS_PROXY", variable).env("NO_PROXY", no_proxy);
+        let run = Run::of(command.current_dir(fixture("kubernetes"))).code_is(4);
+        let request = requests.try_recv().unwrap_or_default();
+        assert_eq!(request, "CONNECT api.invalid:6443 HTTP/1.1", "{run}");
+    }
 }

@@ -9,10 +9,11 @@ use http::{
 };
 use kube::{
     client::Body,
-    config::{Config, KubeConfigOptions, Kubeconfig, KubeconfigError},
+    config::{Config, Kubeconfig, KubeconfigError},
 };
 use serde_json::Value;
 
+use super::load_kubeconfig;
 use crate::{
     error::UndeleteError,
     object::{MANAGER, text},
@@ -81,8 +82,7 @@ impl Client {
         {
             Ok(kubeconfig) => {
                 let context = context.map(str::to_owned).or(kubeconfig.current_context.clone());
-                let options = KubeConfigOptions { context: context.clone(), ..Default::default() };
-                let config = Config::from_custom_kubeconfig(kubeconfig, &options).await;
+                let config = load_kubeconfig(kubeconfig, context.clone()).await;
                 (config.map_err(describe_kubeconfig_error)?, context)
             }
             Err(error @ (KubeconfigError::ReadConfig(..) | KubeconfigError::FindPath))
