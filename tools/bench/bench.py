@@ -1,4 +1,4 @@
-"""The bench; ../../bench starts it. What is measured, and against what, stands in `cases`."""
+"""The benchmarks of backup, restore and recovery; `./bench snapshots` starts them. README.md describes the method."""
 
 import argparse
 import contextlib
@@ -21,9 +21,9 @@ from pathlib import Path
 import hosts
 import limits
 import link
-import report
 import s3
-from measure import SAMPLE_SECONDS, median, run
+from measure import median, run
+from report import format_table
 
 ROOT = Path(__file__).resolve().parents[2]
 LIFEBOAT = str(Path(os.environ["LIFEBOAT_BIN"]) / "lifeboat")
@@ -37,7 +37,6 @@ CLIENT_PORT, PEER_PORT = 19479, 19480
 CLUSTER = [f"m{n}=http://127.0.0.1:{29000 + n}" for n in (1, 2, 3)]
 BACKUPS, BACKUPS_SMOKE = 5_000, 100
 SMOKE = "--smoke" in sys.argv
-SECTION = "Backup, restore and recovery"
 # etcd advises against larger databases. They are measured for our heap alone.
 ETCD_BYTES_MAX = 8 << 30
 
@@ -522,71 +521,6 @@ def spread(samples):
 HEADINGS = ["size", "operation", "ratio", "target", "time, s", "reference, s", "runs", "min–max, s", "CPU, s", "peak RSS, MiB", "heap, MiB"]
 
 
-def table(rows):
-    return format_table([row.cells() for row in rows])
-
-
-def format_table(rows: list[list[str]]) -> str:
-    return "\n".join("| " + " | ".join(line) + " |" for line in [HEADINGS, ["---"] * len(HEADINGS), *rows])
-
-
-def renew_rows(rows: list[Row]) -> list[list[str]]:
-    """The rows of the page, with those that were just measured in their places. Rows of another machine are dropped."""
-    text = report.read_section(SECTION)
-    lines = [line[2:-2].split(" | ") for line in text.splitlines() if line.startswith("| ")]
-    earlier = lines[2:] if machine() in text and lines[:1] == [HEADINGS] else []
-    by_title = {tuple(cells[:2]): cells for cells in [*earlier, *(row.cells() for row in rows)]}
-    return sorted(by_title.values(), key=lambda cells: parse_size(cells[0]))
-
-
-def make_section(rows: list[Row], disk: str) -> str:
-    how = "all caches are dropped" if can_drop_caches() else "the file's pages are dropped with posix_fadvise"
-    return f"""Lifeboat is compared with a baseline of etcd's own tools, on the same files and the same machine, in
-alternating runs. Values are medians, and each pair reads *baseline → Lifeboat*. The ratio is
-Lifeboat's time divided by the baseline's, so lower is better.
-
-`./bench` measures these rows. `./bench --sizes 100M --only restore` updates only the selected rows.
-The 10 GB rows need `--sizes 10G` and 25 GB of disk space.
-
-{format_table(renew_rows(rows))}
-
-### Environment and method
-
-- **Machine**: {machine()}.
-- **Disk**: {disk}.
-- **Versions**: etcd, etcdctl and etcdutl {etcd_version()}; lifeboat {lifeboat_version()}, release build.
-- **Size**: approximate snapshot size. The loader in `crates/testbed` writes values of 1 to 3 KiB.
-  3 of 10 puts overwrite a key, and some keys are deleted.
-- **Reference**: the time a standard tool takes for one unavoidable part of the work. *Read* is `dd`
-  or `cat` to `/dev/null`, *write* is `dd conv=fsync` of the snapshot, *hash* is
-  `openssl dgst -sha256`, *compress* is `zstd -1`, and *list* is `rclone size`, which reads no
-  objects. `dd` syncs only at the end, so it can be beaten.
-- **CPU** is user plus system time. **Peak RSS** includes mapped files, which the kernel can
-  reclaim. **Heap** is anonymous memory only (`RssAnon`). Memory is sampled every {SAMPLE_SECONDS * 1000:.0f} ms.
-- **Cold page cache**: {how} before each run.
-- **Save**: from one running member on loopback, without TLS. etcdctl checks nothing after the
-  stream ends. Lifeboat verifies the checksum, walks the B+tree and computes the hash and key counts
-  before it renames the file into place.
-- **S3**: SeaweedFS {s3.version()} on the same machine; its work counts in both times. The baseline backup
-  runs `etcdctl snapshot save`, `zstd` ({zstd_version()}, default level, one thread unless noted) and
-  `rclone copyto` ({s3.rclone_version()}, defaults) in sequence. The baseline restore runs `rclone copyto`,
-  `zstd -d` and `etcdutl snapshot restore`. Lifeboat runs one command, which also verifies every
-  page, every record and the checksums at both ends.
-- **Recover**: the time from a dead cluster to three healthy members. Three sshd and three etcd
-  processes share the machine's cores and disk; their CPU and memory are not reported. The baseline
-  scripts the manual steps (`tools/bench/by-hand.sh`), host by host or in parallel: stop etcd, move
-  the old data aside, `scp` the snapshot, run `etcdutl snapshot restore`, start etcd, wait for
-  health. `lifeboat recover run` reads a repository on the same disk. It also copies itself to the
-  hosts, verifies the transfer, compares every member's HashKV with the backup's, and writes, reads
-  and deletes a key.
-- **Repair**: `lifeboat repair` rebuilds the database from a WAL of 1 KiB Kubernetes-style updates
-  to 20,000 keys, with compactions. The baseline is the time etcd takes to become healthy when
-  started without its database; etcd's memory is not reported.
-- **List**: a new process lists {BACKUPS:,} backups of one cluster with a cold page cache. Writers keep
-  the [index](../internals/repository-format.md#the-index) current; without it, every manifest is read.
-"""
-
-
 def machine():
     cpu = re.search(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text())
     memory = int(re.findall(r"MemTotal:\s*(\d+)", Path("/proc/meminfo").read_text())[0]) / (1 << 20)
@@ -596,11 +530,6 @@ def machine():
 def etcd_version():
     text = subprocess.run([ETCD / "etcd", "--version"], capture_output=True, text=True, check=True).stdout
     return text.split()[2]
-
-
-def zstd_version():
-    text = subprocess.run(["zstd", "--version"], capture_output=True, text=True, check=True).stdout
-    return re.findall(r"v([0-9.]+)", text)[0]
 
 
 def lifeboat_version():
@@ -617,28 +546,20 @@ def parse_size(text):
 
 
 def main():
-    parser = argparse.ArgumentParser(prog="./bench")
+    parser = argparse.ArgumentParser(prog="./bench snapshots")
     parser.add_argument("--sizes", type=lambda text: text.split(","), default=["100M", "2G"], metavar="SIZE,...")
     parser.add_argument("--runs", type=int, default=5, metavar="NUMBER")
     parser.add_argument("--only", type=lambda text: text.split(","), metavar="CASE,...")
-    parser.add_argument("--no-write", action="store_true", help="do not update docs/reference/performance.md")
-    parser.add_argument("--smoke", action="store_true", help="one small run that writes nothing")
+    parser.add_argument("--smoke", action="store_true", help="one small run")
     options = parser.parse_args()
     if SMOKE:
-        options.sizes, options.runs, options.no_write = ["8M"], 1, True
+        options.sizes, options.runs = ["8M"], 1
     os.environ.update(s3.ENVIRONMENT)
     CACHE.mkdir(parents=True, exist_ok=True)
-    disk = limits.describe_disk(CACHE)
-    say(f"disk: {disk}")
-    rows = []
+    say(f"disk: {limits.describe_disk(CACHE)}")
+    print(format_table([], HEADINGS))
     for row in bench(options):
-        rows.append(row)
-        # A bench that is interrupted keeps what it has measured.
-        if not options.no_write:
-            report.write_section(SECTION, make_section(rows, disk))
-    print(table(rows))
-    if not options.no_write:
-        say("wrote docs/reference/performance.md")
+        print(f"| {' | '.join(row.cells())} |", flush=True)
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""The benchmark of the web console; `./bench console` starts it. `make_section` describes the method."""
+"""The benchmark of the web console; `./bench console` starts it. README.md describes the method."""
 
 import argparse
 import contextlib
@@ -13,12 +13,11 @@ import urllib.request
 from collections.abc import Generator
 from pathlib import Path
 
-import report
-from bench import CACHE, LIFEBOAT, lifeboat_version, machine, multiply, say
+from bench import CACHE, LIFEBOAT, multiply, say
 from measure import Watcher, run
-from objects import POD, PODS_PER_NAMESPACE, format_table, make_snapshots
+from objects import POD, PODS_PER_NAMESPACE, make_snapshots
+from report import format_table
 
-SECTION = "Web console"
 HEADINGS = ["repository", "operation", "goal", "time, ms", "min–max, ms", "peak heap, MiB"]
 BACKUPS_PER_CLUSTER = 25
 # The console keeps four points open, and a listing for three seconds.
@@ -140,36 +139,10 @@ def measure_objects(results: Results, work: Path, snapshots: tuple[Path, Path], 
                     results.add(title, f"open each of {POINTS - 1} more points", "", *loaded)
 
 
-def make_section(table: str) -> str:
-    return f"""`./bench console` measures the pages of `lifeboat console`. There is no comparable tool, so the table
-also has the commands that read the same data. Times are medians.
-
-{table}
-
-### Environment and method for the console
-
-- **Machine**: {machine()}.
-- **Version**: lifeboat {lifeboat_version()}, release build.
-- **Repositories** are encrypted local directories in the page cache, without history. Object storage
-  adds its latency to every uncached listing. Each backup is a copy of one real backup with another
-  time and cluster name, and `lifeboat verify` checks the result.
-- **Time** is from the HTTP request until the complete page is received, without a browser. A page
-  that is still loading (status 202) is requested again. Each run starts a new console.
-- **First** is the first request to a new process, and **cached** repeats it at once. **Expired** is
-  the first response after the listing's {LISTING_SECONDS} s lifetime: if the refresh is slow, it shows the previous listing.
-- **Objects** are the two snapshots of `./bench inspect`. Opening a point downloads, decrypts, checks
-  and indexes it. Finding deleted objects also reads earlier backups. Both happen once per point, and
-  searches then cover existing and deleted objects.
-- **Peak heap** is the highest anonymous memory (`RssAnon`) of the process so far. The last row opens
-  {POINTS} points in all, of which the console keeps four. Open points are mapped temporary files, which are not counted.
-"""
-
-
 def main() -> None:
     parser = argparse.ArgumentParser(prog="./bench console")
     parser.add_argument("--runs", type=int, default=5, choices=range(1, 100), metavar="NUMBER")
-    parser.add_argument("--no-write", action="store_true", help="do not update docs/reference/performance.md")
-    parser.add_argument("--smoke", action="store_true", help="one small run that writes nothing")
+    parser.add_argument("--smoke", action="store_true", help="one small run")
     options = parser.parse_args()
     clusters, objects, runs = (4, 1_000, 1) if options.smoke else (200, 100_000, options.runs)
     results = Results()
@@ -185,8 +158,6 @@ def main() -> None:
         measure_listings(results, work, 1, clusters * BACKUPS_PER_CLUSTER, runs)
         measure_objects(results, work, snapshots, objects, runs)
     print(results.format())
-    if not (options.no_write or options.smoke):
-        report.write_section(SECTION, make_section(results.format()))
 
 
 if __name__ == "__main__":

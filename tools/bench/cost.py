@@ -1,4 +1,4 @@
-"""The bench of request cost; `./bench cost` starts it. `make_section` describes the method."""
+"""The bench of request cost; `./bench cost` starts it. README.md describes the method."""
 
 import argparse
 import contextlib
@@ -9,14 +9,13 @@ import subprocess
 from collections import Counter
 from datetime import UTC, datetime, timedelta
 
-import report
 import s3
-from bench import ETCD, LIFEBOAT, lifeboat_version, say
+from bench import ETCD, LIFEBOAT, say
 from cost_stores import LockedBucket, Proxy
 from history_rig import Rig, is_healthy, kill_all, start_rig
 from measure import median
+from report import format_table
 
-SECTION = "Request cost of history"
 SEGMENTS_PER_DAY = 8640
 WRITE_RATE = 10
 RESTORE_RUNS = 3
@@ -123,47 +122,20 @@ def measure(seconds: float, warm_up: float, segments_per_day: int) -> tuple[list
         return [make_row(repository, counts, seconds) for repository in NAMES], restores
 
 
-def make_section(rows: list[str], restores: str, minutes: float) -> str:
-    table = "\n".join(rows)
-    return f"""Requests per segment / per day, measured by `./bench cost` with {lifeboat_version()}. The goal is at most
-1.4 billed requests per segment; DELETE is free.
-
-| cluster | billed | PUT | LIST | GET and HEAD | DELETE | listings per day |
-| --- | --- | --- | --- | --- | --- | --- |
-{table}
-
-A small restore (medians of {RESTORE_RUNS} runs). A time needs the complete listing, because after a clock step
-any segment may have that time.
-
-{restores}
-
-- One `lifeboat serve` captures all four with default history settings. All of its requests are counted
-  for {minutes:g} minutes after a warm-up of {WARM_UP_SECONDS // 60}. No scheduled backup falls in that time.
-- The first two use SeaweedFS without versioning, through a proxy. The busy etcd gets {WRITE_RATE} puts per second.
-- The last two capture the busy etcd to an S3 stand-in in the bench's own process, which reports every
-  object as locked. Their old segments are empty objects with valid names, {SEGMENTS_PER_DAY:,} per day.
-"""
-
-
 def main() -> None:
     parser = argparse.ArgumentParser(prog="./bench cost")
     parser.add_argument("--minutes", type=float, default=60, help="how long to count; 60 includes an hourly merge")
-    parser.add_argument("--no-write", action="store_true", help="do not update docs/reference/performance.md")
-    parser.add_argument("--smoke", action="store_true", help="one small run that writes nothing")
-    parser.add_argument("--only", choices=["restore"], help="print only the table of restores, and write nothing")
+    parser.add_argument("--smoke", action="store_true", help="one small run")
+    parser.add_argument("--only", choices=["restore"], help="print only the table of restores")
     options = parser.parse_args()
     os.environ.update(s3.ENVIRONMENT)
     if options.only:
         with start_rig() as rig:
             print(measure_restores(rig, LockedBucket(), 100 if options.smoke else SEGMENTS_PER_DAY))
         return
-    if writes := not (options.no_write or options.smoke):
-        report.read_section(SECTION)  # Fails now, not after an hour, if the heading is missing.
     rows, restores = measure(25, 15, 100) if options.smoke else measure(options.minutes * 60, WARM_UP_SECONDS, SEGMENTS_PER_DAY)
-    section = make_section(rows, restores, options.minutes)
-    print(section)
-    if writes:
-        report.write_section(SECTION, section)
+    headings = ["requests per segment / per day", "billed", "PUT", "LIST", "GET and HEAD", "DELETE", "listings per day"]
+    print(format_table([], headings), *rows, "", restores, sep="\n")
 
 
 if __name__ == "__main__":

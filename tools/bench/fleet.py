@@ -1,4 +1,4 @@
-"""The bench of one daemon with many clusters; `./bench fleet` starts it. `make_section` has the method."""
+"""The bench of one daemon with many clusters; `./bench fleet` starts it. README.md describes the method."""
 
 import argparse
 import collections
@@ -16,12 +16,11 @@ from collections.abc import Callable, Generator
 from datetime import datetime
 from pathlib import Path
 
-import report
 import s3
-from bench import LIFEBOAT, etcd_version, lifeboat_version, machine, say
+from bench import LIFEBOAT, say
 from history_rig import Rig, kill_all, read_cpu_seconds, start_rig, take_url
+from report import format_table
 
-SECTION = "Many clusters in one daemon"
 UNIT_FILE = Path(__file__).resolve().parents[2] / "deploy/systemd/lifeboat.service"
 UNIT = dict(re.findall(r"^(\w+)=(.*)$", UNIT_FILE.read_text(), re.MULTILINE))
 CGROUPS = Path("/sys/fs/cgroup")
@@ -171,56 +170,21 @@ def run_fleet(clusters: int, options: argparse.Namespace) -> dict[str, str]:
         return figures | {"backups and bases": f"{len(backups):,}", "most of them at once": f"{count_most_at_once(backups)}"}
 
 
-def make_table(columns: dict[int, dict[str, str]]) -> str:
-    rows = [["clusters", *(f"{clusters:,}" for clusters in columns)], ["---"] * (len(columns) + 1)]
-    rows += [[name, *(column[name] for column in columns.values())] for name in next(iter(columns.values()))]
-    return "\n".join(f"| {' | '.join(row)} |" for row in rows)
-
-
-def make_section(table: str, store: str) -> str:
-    return f"""One `lifeboat serve` records history for every cluster, starting with an empty repository.
-`./bench fleet` measures this.
-
-{table}
-
-### Environment and method for many clusters
-
-- **Machine**: {machine()}.
-  lifeboat {lifeboat_version()} (release build) is pinned to one core, and the servers to the rest. etcd {etcd_version()},
-  the spool and the repository ({store}) share one disk.
-- **Clusters**: one real three-member etcd cluster stands behind all names. Each name has its own
-  mTLS connections to it, and its own backups and history. It starts with {KEYS} values of 1,000 bytes
-  and gets {PUTS_PER_SECOND} put per second. Half of the names start with a catch-up backup, and the others with
-  a base taken by their capture. Settings are the defaults (`parallel-backups: {PARALLEL_BACKUPS}`).
-  Backups and history are encrypted to an age recipient; the daemon has no private key.
-- **Limits** are read from the shipped unit and enforced without systemd, by cgroups (which requires
-  root) and rlimits: `TasksMax={UNIT["TasksMax"]}`, `MemoryMax={UNIT["MemoryMax"]}`, `LimitNOFILE={UNIT["LimitNOFILE"]}` and
-  `MemoryHigh={UNIT["MemoryHigh"]}`, which is a hard limit on cgroup v1.
-- **Steady state** is the minute after the last base. At its end, the latest restorable points are read
-  from the metrics; segments are uploaded every 10 s. After the shutdown, one cluster is restored with the key, and
-  must have the last write.
-- **Lagging** is logged for each cluster that cannot restore its latest changes for two minutes, unless
-  its first base is waiting in a queue that moves.
-"""
-
-
 def main() -> None:
     parser = argparse.ArgumentParser(prog="./bench fleet")
     parser.add_argument("--clusters", type=lambda text: list(map(int, text.split(","))), default=[100, 1000], metavar="100,1000")
     parser.add_argument("--s3", action="store_true", help="store in a local S3 server instead of a directory; it needs a core of its own for 1,000 clusters")
-    parser.add_argument("--no-write", action="store_true", help="do not update docs/reference/performance.md")
-    parser.add_argument("--smoke", action="store_true", help="one small run without cgroups that writes nothing")
+    parser.add_argument("--smoke", action="store_true", help="one small run without cgroups")
     options = parser.parse_args()
     if not options.smoke and os.geteuid() != 0:
         parser.error("creating cgroups requires root")
     # The servers may have a single core, so they collect garbage less often.
     os.environ.update(s3.ENVIRONMENT, GOGC="400")
     os.sched_setaffinity(0, RIG_CORES or [DAEMON_CORE])
-    table = make_table({clusters: run_fleet(clusters, options) for clusters in ([4] if options.smoke else options.clusters)})
-    print(table)
-    if not (options.no_write or options.smoke):
-        store = f"S3, on SeaweedFS {s3.version()}" if options.s3 else "a directory"
-        report.write_section(SECTION, make_section(table, store))
+    sizes = [4] if options.smoke else options.clusters
+    columns = [run_fleet(clusters, options) for clusters in sizes]
+    rows = [[name, *(column[name] for column in columns)] for name in columns[0]]
+    print(format_table(rows, ["clusters", *(f"{clusters:,}" for clusters in sizes)]))
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""The bench of history; `./bench history` starts it. `make_section` says how each row is measured."""
+"""The bench of history; `./bench history` starts it. README.md describes the method."""
 
 import argparse
 import os
@@ -11,20 +11,10 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 
-import report
-from bench import (
-    FILE_BYTES_PER_VALUE_BYTE,
-    LIFEBOAT,
-    TESTBED,
-    etcd_version,
-    lifeboat_version,
-    machine,
-    say,
-)
+from bench import FILE_BYTES_PER_VALUE_BYTE, LIFEBOAT, TESTBED, say
 from history_rig import Rig, kill_all, read_cpu_seconds, start_rig
 from measure import Sample, Watcher, median, run
 
-SECTION = "Continuous backup and point-in-time recovery"
 BATCH = 125  # etcd takes 128 operations in a transaction.
 KILLS_AT_ONCE = 5
 LOSS_RATE = 100
@@ -39,7 +29,7 @@ Row = tuple[str, str, str]
 
 @dataclass
 class Scale:
-    """How much is done. The defaults are those of the page."""
+    """How much is done."""
 
     base_keys: int = 100_000
     events: int = 1_000_000
@@ -78,20 +68,26 @@ def time_restore(rig: Rig, revision: int) -> Sample:
     return sample
 
 
-def measure_replay(scale: Scale) -> list[Row]:
-    with start_rig() as rig:
-        batched = run(rig.make_puts_command(scale.events // BATCH, f"--batch={BATCH}")).wall
+def time_replay(scale: Scale) -> tuple[float, Sample, Sample]:
+    """Returns the seconds that etcd takes to write the events, and the restores without and with them."""
     with start_rig() as rig:
         run(rig.make_puts_command(scale.base_keys // BATCH, f"--batch={BATCH}"))
         single, base = record_puts(rig, scale.events)
         if b"unproved" in subprocess.check_output([LIFEBOAT, "verify", *rig.repository]):
             raise SystemExit("the last revision has no hash, so its replay would be measured without the proof")
-        alone, whole = (median([time_restore(rig, at) for _ in range(scale.runs)]).wall for at in (base, base + scale.events))
-    replay = max(whole - alone, 0.001)
-    parts = f"{whole:.2f} s minus {alone:.2f} s for the base"
+        alone, whole = (median([time_restore(rig, at) for _ in range(scale.runs)]) for at in (base, base + scale.events))
+    return single, alone, whole
+
+
+def measure_replay(scale: Scale) -> list[Row]:
+    with start_rig() as rig:
+        batched = run(rig.make_puts_command(scale.events // BATCH, f"--batch={BATCH}")).wall
+    single, alone, whole = time_replay(scale)
+    replay = max(whole.wall - alone.wall, 0.001)
+    parts = f"{whole.wall:.2f} s minus {alone.wall:.2f} s for the base"
     return [
         (f"replay {scale.events:,} events of 1 KB", "≤ 4 s", f"**{replay:.2f} s**, {scale.events / 1000 / replay:.0f} MB/s ({parts})"),
-        ("write the same events through etcd", "≥ 10 × replay time", f"{single:.1f} s, **{single / replay:.1f} ×**"),
+        ("write the same events through etcd", "≥ 50 × replay time", f"{single:.1f} s, **{single / replay:.1f} ×**"),
         (f"write the same values through etcd, {BATCH} per revision", "", f"{batched:.1f} s, {batched / replay:.1f} ×"),
     ]
 
@@ -243,54 +239,10 @@ CASES = {
 }
 
 
-def renew_lines(case: str, lines: list[str]) -> list[str]:
-    """The lines of the page's table, with those of one case replaced. Those of another machine are dropped."""
-    text = report.read_section(SECTION)
-    earlier = text.splitlines() if machine() in text else []
-    return [line for name in CASES for line in (lines if name == case else earlier) if line.startswith(f"| {name} |")]
-
-
-def make_section(lines: list[str], scale: Scale) -> str:
-    table = "\n".join(["| case | measurement | target | result |", "| --- | --- | --- | --- |", *lines])
-    return f"""These rows show the overhead of [continuous backup](../backup/continuous-backup.md), its recovery
-point objective (RPO) and the speed of [point-in-time recovery](../restore/point-in-time-recovery.md)
-(PITR). `./bench history` measures them; `./bench history --only replay,loss` updates only those cases.
-
-{table}
-
-### Environment and method for history
-
-- **Machine**: {machine()}. etcd {etcd_version()} without TLS,
-  the writer and lifeboat {lifeboat_version()} (release build) share its cores and disk. The repository is an
-  unencrypted local directory.
-- **Events** are round-robin puts to 100,000 keys, one revision each. Values are 1,000 bytes and
-  compress to about a quarter. Unless noted, etcd has one member and is never compacted.
-- **Replay**: the time of a verified `lifeboat restore` of the last revision, minus the time to
-  restore the base of {scale.base_keys:,} keys; medians of {scale.runs} runs. *Through etcd* is the time taken to write
-  the events, 64 concurrently, with the capture running. Preserving their order would take longer.
-  etcd is fastest with {BATCH} values per revision and no capture, but the revisions then differ.
-- **Loss**: {LOSS_RATE} puts per second, `--segment-age 1s`, {KILLS_AT_ONCE} clusters in parallel. etcd and the capture
-  receive SIGKILL at a random time, and the spool is not used. The loss is the age, at that time, of
-  the oldest acknowledged write after the restored revision. Object storage adds the upload time.
-  For the second row, `lifeboat history fill` reads the member's disk and the restore is repeated.
-- **Latency**: three members, {LATENCY_RATE} puts per second; median (min–max) of {scale.latency_runs} alternating runs of {scale.seconds} s.
-  CPU is a share of one core, summed over the three members. Each run follows a warm-up of {scale.warm_up_seconds} s, so
-  it includes neither a base nor a [HashKV call](../backup/cluster-impact.md), which occurs every
-  four minutes.
-- **Stall** (`--only stall`): three members, each receiving {STALL_RATE} puts per second. The result is the
-  longest put on any member, as a multiple of the longest during `etcdctl snapshot save`; median
-  (min–max) of {scale.runs} alternating runs. etcd is compacted before each round. The capture run covers its
-  base and {scale.seconds} s with `--hash-every 2s`.
-- **Heap** is peak anonymous memory (`RssAnon`). The long replay uses {SMALL_VALUE_BYTES}-byte values, {BATCH} per
-  revision.
-"""
-
-
 def main() -> None:
     parser = argparse.ArgumentParser(prog="./bench history")
     parser.add_argument("--only", type=lambda text: text.split(","), default=list(CASES), metavar=",".join(CASES))
-    parser.add_argument("--no-write", action="store_true", help="do not update docs/reference/performance.md")
-    parser.add_argument("--smoke", action="store_true", help="one small run that writes nothing")
+    parser.add_argument("--smoke", action="store_true", help="one small run")
     parser.add_argument("--stall-megabytes", type=int, default=Scale.stall_megabytes, metavar="NUMBER", help="database size for the stall case")
     options = parser.parse_args()
     if unknown := set(options.only) - set(CASES):
@@ -302,8 +254,6 @@ def main() -> None:
         lines = [f"| {case} | {' | '.join(row)} |" for row in CASES[case](scale)]
         print("\n".join(lines), flush=True)
         say(f"history: {case} took {time.monotonic() - began:.0f} s")
-        if not (options.no_write or options.smoke):
-            report.write_section(SECTION, make_section(renew_lines(case, lines), scale))
 
     if options.smoke:
         # Its figures mean nothing, and most of its time is spent waiting.

@@ -1,4 +1,4 @@
-"""The benchmark of `inspect` and `diff`; `./bench inspect` starts it. `make_section` describes the method."""
+"""The benchmark of `inspect` and `diff`; `./bench inspect` starts it. README.md describes the method."""
 
 import argparse
 import collections
@@ -11,10 +11,10 @@ import statistics
 import subprocess
 import tempfile
 import time
+from collections.abc import Generator
 from dataclasses import dataclass
 from pathlib import Path
 
-import report
 import s3
 from bench import (
     CACHE,
@@ -24,20 +24,18 @@ from bench import (
     ROOT,
     TESTBED,
     Server,
-    etcd_version,
     etcdctl,
-    lifeboat_version,
-    machine,
     recall,
     say,
     spread,
 )
 from measure import Sample, median, run
+from report import format_table
 
-SECTION = "Inspecting and comparing backups"
-HEADINGS = ["objects", "file, MB", "operation", "goal", "time, s", "baseline, s", "speed-up", "runs", "min–max, s", "CPU, s", "heap, MiB"]
+HEADINGS = ["objects", "operation", "goal", "time, s", "baseline, s", "speed-up", "runs", "min–max, s", "CPU, s", "heap, MiB"]
 SERIES_HEADINGS = ["objects", "command", "without a cache, s", "with a cache, s", "speed-up", "goal"]
 SCALING_HEADINGS = ["command", "objects", "time, s", "ten times the objects, s", "ratio", "heap, MiB"]
+WHOLE_SERIES = "all four"
 GROUPS = ["files", "series", "scaling"]
 FIXTURE = ROOT / "fixtures/kubernetes/1.34/snapshot.db.zst"
 # The goals are set for this number of objects.
@@ -119,8 +117,8 @@ def time_baseline(snapshot: Path, query: list[str], work: Path) -> float:
     return seconds
 
 
-def measure(objects: int, runs: int) -> list[list[str]]:
-    rows = []
+def time_cases(objects: int, runs: int) -> Generator[tuple[Case, float | None, list[Sample]], None, None]:
+    """Yields each case with the median seconds of its baseline, and with Lifeboat's runs."""
     with tempfile.TemporaryDirectory(dir=CACHE, prefix="work-") as directory:
         work = Path(directory)
         say(f"writing two snapshots of {objects:,} objects")
@@ -142,13 +140,18 @@ def measure(objects: int, runs: int) -> list[list[str]]:
                 warm_up()
                 ours.append(run([LIFEBOAT, *case.ours]))
                 say(f"{objects:,} objects, {case.title} {number + 1}/{runs}: {ours[-1].wall:.2f} s")
-            sample = median(ours)
-            baseline = statistics.median(theirs) if theirs else None
-            rows.append([
-                f"{objects:,}", f"{before.stat().st_size / 1e6:,.0f}", case.title, case.goal if objects == GOAL_OBJECTS else "",
-                f"**{sample.wall:.2f}**", *([f"{baseline:.2f}", f"{baseline / sample.wall:.1f}×"] if baseline else ["", ""]),
-                str(runs), spread(ours) if runs > 1 else "", f"{sample.cpu:.2f}", f"{sample.heap:.0f}",
-            ])  # fmt: skip
+            yield case, statistics.median(theirs) if theirs else None, ours
+
+
+def measure(objects: int, runs: int) -> list[list[str]]:
+    rows = []
+    for case, baseline, ours in time_cases(objects, runs):
+        sample = median(ours)
+        rows.append([
+            f"{objects:,}", case.title, case.goal if objects == GOAL_OBJECTS else "",
+            f"**{sample.wall:.2f}**", *([f"{baseline:.2f}", f"{baseline / sample.wall:.1f}×"] if baseline else ["", ""]),
+            str(runs), spread(ours) if runs > 1 else "", f"{sample.cpu:.2f}", f"{sample.heap:.0f}",
+        ])  # fmt: skip
     return rows
 
 
@@ -178,7 +181,8 @@ def list_series(source: list[str], earlier: str, work: Path) -> dict[str, list[s
     }
 
 
-def measure_series(objects: int, runs: int) -> list[list[str]]:
+def time_series(objects: int, runs: int) -> dict[str, tuple[float, float]]:
+    """Returns the median seconds of each command and of all four, without and with a cache."""
     with tempfile.TemporaryDirectory(dir=CACHE, prefix="work-") as directory, s3.Store(Path(directory) / "s3") as store:
         work = Path(directory)
         source, earlier = make_repository(store.url("series"), objects, work, ("--deleted", "--compacted"))
@@ -198,14 +202,17 @@ def measure_series(objects: int, runs: int) -> list[list[str]]:
                     if not names or outputs.setdefault(title, names) != names:
                         raise SystemExit(f"unexpected output of {title}:\n{output[:2000]}")
                 total = sum(times[title, is_cached][-1] for title in series)
-                times["all four", is_cached].append(total)
+                times[WHOLE_SERIES, is_cached].append(total)
                 say(f"{objects:,} objects, series {'with' if is_cached else 'without'} a cache {number + 1}/{runs}: {total:.2f} s")
-    rows = []
-    for title in [*series, "all four"]:
-        plain, cached = (statistics.median(times[title, is_cached]) for is_cached in (False, True))
-        goal = "≥ 3×" if title not in series and objects == GOAL_OBJECTS else ""
-        rows.append([f"{objects:,}", title, f"{plain:.2f}", f"**{cached:.2f}**", f"{plain / cached:.1f}×", goal])
-    return rows
+    return {title: (statistics.median(times[title, False]), statistics.median(times[title, True])) for title, _ in times}
+
+
+def measure_series(objects: int, runs: int) -> list[list[str]]:
+    goal = "≥ 3×" if objects == GOAL_OBJECTS else ""
+    return [
+        [f"{objects:,}", title, f"{plain:.2f}", f"**{cached:.2f}**", f"{plain / cached:.1f}×", goal if title == WHOLE_SERIES else ""]
+        for title, (plain, cached) in time_series(objects, runs).items()
+    ]
 
 
 def time_outage_commands(objects: int) -> dict[str, Sample]:
@@ -243,55 +250,10 @@ def measure_scaling(objects: int) -> list[list[str]]:
     ]
 
 
-def format_table(rows: list[list[str]], headings: list[str] = HEADINGS) -> str:
-    return "\n".join("| " + " | ".join(line) + " |" for line in [headings, ["---"] * len(headings), *rows])
-
-
-def renew_table(rows: list[list[str]], headings: list[str]) -> str:
-    """Replaces the page's rows of the sizes that were measured. Rows of another machine are dropped."""
-    text, size = report.read_section(SECTION), headings.index("objects")
-    table = text.partition(format_table([], headings))[2].split("\n\n")[0] if machine() in text else ""
-    earlier = [line[2:-2].split(" | ") for line in table.splitlines() if line.startswith("| ")]
-    kept = [cells for cells in earlier if all(cells[size] != row[size] for row in rows)]
-    return format_table(sorted([*kept, *rows], key=lambda cells: int(cells[size].replace(",", ""))), headings)
-
-
-def make_section(rows: dict[str, list[list[str]]]) -> str:
-    return f"""`./bench inspect` measures `lifeboat inspect get`, `lifeboat inspect ls` and
-[`lifeboat diff`](../restore/diff.md) on snapshot files. `./bench inspect --objects 1000000` adds the
-larger size, and needs {5 * FILE_BYTES_PER_OBJECT / 1e3:.0f} GB of disk space. Values are medians of alternating runs.
-
-{renew_table(rows["files"], HEADINGS)}
-
-### A series of commands from S3
-
-The commands run in this order on an encrypted repository in SeaweedFS on 127.0.0.1. It has two
-backups, and a tenth of the namespaces were deleted and compacted between them. The cache
-(`--cache-dir`) starts empty. `undelete` plans one namespace with `--as-manifests`, which needs no cluster.
-
-{renew_table(rows["series"], SERIES_HEADINGS)}
-
-### Outage commands at ten times the size
-
-Each command runs once, without a cache, on an encrypted repository in a directory. A tenth of the
-namespaces were deleted. A ratio of up to about 10 is linear. `repair` checks an intact directory.
-
-{renew_table(rows["scaling"], SCALING_HEADINGS)}
-
-### Environment and method for inspection
-
-- **Machine**: {machine()}.
-- **Versions**: etcd, etcdctl and etcdutl {etcd_version()}; lifeboat {lifeboat_version()}, release build.
-- **Objects** are copies of the Pods in the Kubernetes 1.34 fixture, with distinct names, {PODS_PER_NAMESPACE} per
-  namespace. The files are uncompressed and in the page cache. Each run is a new process.
-- **Checksum**: each command computes the SHA-256 of the whole file, unless `--skip-hash-check` is
-  passed. This is the only check that detects a damaged value. With `--cache-dir`, later commands
-  compare a CRC-64 of the verified file instead.
-- **Baseline**: `etcdutl snapshot restore`, starting etcd until it is healthy (polled every 0.1 s),
-  and `etcdctl get`. It prints keys and protobuf, not decoded objects.
-- **Diff**: in the second snapshot, 1% of the Pods are modified, 0.5% are deleted and 0.5% are new.
-- **Heap** is peak anonymous memory (`RssAnon`).
-"""
+def prepare_environment() -> None:
+    CACHE.mkdir(parents=True, exist_ok=True)
+    os.environ.update(s3.ENVIRONMENT, PATH=f"{Path(os.environ['LIFEBOAT_KUBECTL']).parent}:{os.environ['PATH']}")
+    os.environ.pop("LIFEBOAT_CACHE_DIR", None)
 
 
 def main() -> None:
@@ -299,18 +261,15 @@ def main() -> None:
     parser.add_argument("--objects", type=lambda text: [int(n) for n in text.split(",")], default=[GOAL_OBJECTS], metavar="NUMBER,...")
     parser.add_argument("--runs", type=int, default=5, metavar="NUMBER")
     parser.add_argument("--only", type=lambda text: text.split(","), default=GROUPS, metavar=",".join(GROUPS))
-    parser.add_argument("--no-write", action="store_true", help="do not update docs/reference/performance.md")
-    parser.add_argument("--smoke", action="store_true", help="one small run that writes nothing")
+    parser.add_argument("--smoke", action="store_true", help="one small run")
     options = parser.parse_args()
     if options.smoke:
-        options.objects, options.runs, options.no_write = [1_000], 1, True
+        options.objects, options.runs = [1_000], 1
     if any(objects < 200 or objects % PODS_PER_NAMESPACE for objects in options.objects):
         parser.error(f"--objects must be multiples of {PODS_PER_NAMESPACE}, and at least 200")
     if not set(options.only) <= set(GROUPS):
         parser.error(f"--only accepts {', '.join(GROUPS)}")
-    CACHE.mkdir(parents=True, exist_ok=True)
-    os.environ.update(s3.ENVIRONMENT, PATH=f"{Path(os.environ['LIFEBOAT_KUBECTL']).parent}:{os.environ['PATH']}")
-    os.environ.pop("LIFEBOAT_CACHE_DIR", None)
+    prepare_environment()
     rows: dict[str, list[list[str]]] = {group: [] for group in GROUPS}
     for objects in options.objects:
         if "files" in options.only:
@@ -319,8 +278,6 @@ def main() -> None:
             rows["series"] += measure_series(objects, options.runs)
         if "scaling" in options.only:
             rows["scaling"] += measure_scaling(objects)
-        if not options.no_write:
-            report.write_section(SECTION, make_section(rows))
     for group, headings in zip(GROUPS, [HEADINGS, SERIES_HEADINGS, SCALING_HEADINGS], strict=True):
         if rows[group]:
             print(format_table(rows[group], headings), end="\n\n")

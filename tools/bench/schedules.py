@@ -1,4 +1,4 @@
-"""The benchmark of the operator with many schedules; `./bench schedules` starts it. `make_section` describes the method."""
+"""The benchmark of the operator with many schedules; `./bench schedules` starts it. README.md describes the method."""
 
 import argparse
 import asyncio
@@ -18,12 +18,10 @@ from collections.abc import Generator
 from pathlib import Path
 from typing import Any
 
-import report
-from bench import LIFEBOAT, TESTBED, lifeboat_version, machine, say
+from bench import LIFEBOAT, TESTBED, say
 from history_rig import Rig, read_cpu_seconds, start_rig, take_url
-from objects import format_table
+from report import format_table
 
-SECTION = "Kubernetes operator"
 HEADINGS = ["schedules", "all done, s", "peak RSS, MiB", "threads", "idle CPU, % of a core", "idle API requests a minute"]
 MANIFEST = Path(__file__).resolve().parents[2] / "deploy/operator/lifeboat-operator.yaml"
 OPENER = urllib.request.build_opener(urllib.request.ProxyHandler({}))
@@ -185,36 +183,17 @@ def measure_captures(rig: Rig, api: KubeApi, count: int, idle_seconds: int) -> l
     return operator.measure_idle("with history in Deployments", done, idle_seconds)
 
 
-def make_section(table: str) -> str:
-    return f"""Measured with `./bench schedules`. The operator's memory limit is 512 MiB.
-
-{table}
-
-- **Machine**: {machine()}. It also runs the Kubernetes API server, without nodes.
-- **Version**: lifeboat {lifeboat_version()}, release build, with the default role and settings.
-- **All done** is from the operator's start until every schedule has its backup and has applied its
-  retention policy, or has its Deployment.
-- **Backups** are of one empty etcd under different names, into a directory.
-- **Capture pods** are simulated: each responds to the operator as a capture that is up to date.
-- **API requests** are counted by the API server. Leader election, which adds 30 a minute, is off.
-"""
-
-
 def main() -> None:
     parser = argparse.ArgumentParser(prog="./bench schedules")
     parser.add_argument("--schedules", type=int, default=1000, choices=range(1, 5001), metavar="NUMBER")
-    parser.add_argument("--no-write", action="store_true", help="do not update docs/reference/performance.md")
-    parser.add_argument("--smoke", action="store_true", help="one small run that writes nothing")
+    parser.add_argument("--smoke", action="store_true", help="one small run")
     options = parser.parse_args()
     count, idle_seconds = (5, 2) if options.smoke else (options.schedules, 20)
     _, descriptors = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (descriptors, descriptors))
     with start_api() as api, start_rig() as rig:
         rows = [measure(rig, api, count, idle_seconds) for measure in (measure_backups, measure_captures)]
-    table = format_table(rows, HEADINGS)
-    print(table)
-    if not (options.no_write or options.smoke):
-        report.write_section(SECTION, make_section(table))
+    print(format_table(rows, HEADINGS))
 
 
 if __name__ == "__main__":
