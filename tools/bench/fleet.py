@@ -24,7 +24,7 @@ from report import format_table
 UNIT_FILE = Path(__file__).resolve().parents[2] / "deploy/systemd/lifeboat.service"
 UNIT = dict(re.findall(r"^(\w+)=(.*)$", UNIT_FILE.read_text(), re.MULTILINE))
 CGROUPS = Path("/sys/fs/cgroup")
-KEYS, PUTS_PER_SECOND, PARALLEL_BACKUPS = 500, 1, 2
+KEYS, PARALLEL_BACKUPS = 500, 2
 PATIENCE_SECONDS = 1800
 *RIG_CORES, DAEMON_CORE = sorted(os.sched_getaffinity(0))
 
@@ -120,8 +120,8 @@ def generalize_message(line: str) -> str:
     return re.sub(r"\b\d+\b", "N", re.sub(r"^\d\S+ +| cluster=\S+", "", line))
 
 
-def measure_daemon(rig: Rig, daemon: Daemon, clusters: int, seconds: int) -> dict[str, str]:
-    writer = rig.start_writer(PUTS_PER_SECOND, 2 * PATIENCE_SECONDS)
+def measure_daemon(rig: Rig, daemon: Daemon, clusters: int, seconds: int, rate: float) -> dict[str, str]:
+    writer = rig.start_writer(rate, 2 * PATIENCE_SECONDS)
     ready = daemon.time_until(lambda: len(daemon.read_restorable_times()) == clusters, pause=1 + clusters / 200)
     say(f"fleet: {clusters} clusters have a base and history after {ready:.0f} s")
     before = read_cpu_seconds([daemon.process])
@@ -162,7 +162,7 @@ def run_fleet(clusters: int, options: argparse.Namespace) -> dict[str, str]:
             url = cleanup.enter_context(s3.Store(rig.folder / "s3")).url("fleet")
         daemon = Daemon(rig, clusters, url, cleanup.enter_context(enforce_limits(not options.smoke)))
         cleanup.callback(kill_all, [daemon.process])
-        figures = measure_daemon(rig, daemon, clusters, 1 if options.smoke else 60)
+        figures = measure_daemon(rig, daemon, clusters, 1 if options.smoke else 60, options.rate)
         rig.repository = [f"--repo={url}", f"--cluster=c{clusters - 1}", f"--identity={daemon.identity}"]
         if rig.restore_point("latest")[1] != rig.read_live_revision():
             raise SystemExit("the restored cluster lacks its last write")
@@ -173,6 +173,7 @@ def run_fleet(clusters: int, options: argparse.Namespace) -> dict[str, str]:
 def main() -> None:
     parser = argparse.ArgumentParser(prog="./bench fleet")
     parser.add_argument("--clusters", type=lambda text: list(map(int, text.split(","))), default=[100, 1000], metavar="100,1000")
+    parser.add_argument("--rate", type=float, default=1, metavar="NUMBER", help="puts per second to each cluster")
     parser.add_argument("--s3", action="store_true", help="store in a local S3 server instead of a directory; it needs a core of its own for 1,000 clusters")
     parser.add_argument("--smoke", action="store_true", help="one small run without cgroups")
     options = parser.parse_args()

@@ -114,7 +114,7 @@ class Rig:
     def make_puts_command(self, requests: int, *flags: str) -> list[str]:
         return [TESTBED, "puts", f"--endpoint={self.endpoints[0]}", f"--requests={requests}", *flags]
 
-    def start_writer(self, rate: int, seconds: float) -> Process:
+    def start_writer(self, rate: float, seconds: float) -> Process:
         return self.start_process("writer", self.make_puts_command(int(rate * seconds), f"--rate={rate}"))
 
     def write_steadily(self, rate: int, seconds: float) -> list[Answer]:

@@ -29,7 +29,7 @@ pub struct Puts {
     value_size: usize,
     /// Send so many requests a second, and print for each its revision, the Unix time of its answer, and the seconds that it took
     #[arg(long, value_name = "NUMBER")]
-    rate: Option<std::num::NonZeroU32>,
+    rate: Option<f64>,
 }
 
 impl Puts {
@@ -50,7 +50,7 @@ impl Puts {
                 (0..self.batch).map(|sub| self.make_put(u64::from(number) * self.batch + sub));
             let request = TxnRequest { compare: Vec::new(), success: puts.collect() };
             if let Some(rate) = self.rate {
-                sleep_until(began + Duration::from_secs(number.into()) / rate.get()).await;
+                sleep_until(began + Duration::try_from_secs_f64(f64::from(number) / rate)?).await;
             }
             let sent = Instant::now();
             let header = client.call(request).await.context("the server refused")?.header;
