@@ -142,8 +142,8 @@ impl DistributionFiles {
                 let address = find_config_value(&String::from_utf8_lossy(&config), "peerAddress");
                 self.warnings.extend(address.filter(|it| !it.is_empty()).map(|address| {
                     format!(
-                        "k0s.yaml sets peerAddress to {}: restore on the controller with that \
-                         address, or correct it in the archive",
+                        "k0s.yaml sets peerAddress to {}: on a controller with another address, \
+                         follow the procedure of `lifeboat recover plan`, which uses its own k0s.yaml",
                         address.escape_debug()
                     )
                 }));
@@ -310,8 +310,16 @@ fn data_dirs(format: Platform, tree: &FileTree) -> Vec<PathBuf> {
 /// Returns the command that the platform's unit starts.
 fn read_command(format: Platform, tree: &FileTree) -> Option<Vec<String>> {
     let name = format!("{}.service", format.default_unit());
-    let unit = tree.read(&Path::new("/etc/systemd/system").join(&name)).ok()??;
-    SystemdUnit::parse(&name, &Default::default(), str::from_utf8(&unit).ok()?, None)
+    let unit = Path::new("/etc/systemd/system").join(&name);
+    let dir = unit.with_added_extension("d");
+    let mut text = tree.read(&unit).ok()??;
+    for drop_in in tree.list(&dir).unwrap_or_default() {
+        if drop_in.extension().is_some_and(|extension| extension == "conf") {
+            text.push(b'\n');
+            text.extend(tree.read(&dir.join(drop_in)).ok().flatten().unwrap_or_default());
+        }
+    }
+    SystemdUnit::parse(&name, &Default::default(), str::from_utf8(&text).ok()?, None)
         .start_command()
 }
 

@@ -296,10 +296,9 @@ fn k0s_gets_an_archive_with_parents_first_and_no_links() {
     let export = || space.export("k.tar.gz --force --repo repo --format k0s --files-from live");
     export().ok().stderr_has(&["default configuration", "skipped /var/lib/k0s/pki/lost"]);
     let config = "spec:\n  storage:\n    etcd:\n      peerAddress: 10.0.0.2 # c2\n";
-    space.write(
-        "live",
-        &[&format!("{unit} \\\n '--config' '/c.yaml'"), &format!("c.yaml={config}")],
-    );
+    let drop_in = "etc/systemd/system/k0scontroller.service.d/own.conf=[Service]\nExecStart=\n\
+        ExecStart=/bin/k0s controller \\\n '--config' '/c.yaml'";
+    space.write("live", &[drop_in, &format!("c.yaml={config}")]);
     export().ok().stderr_has(&["peerAddress to 10.0.0.2"]);
     assert_eq!(
         space.extract("k.tar.gz").join(" "),

@@ -236,7 +236,7 @@ fn a_procedure_names_the_key_and_the_files_and_reports_the_point_once() {
 }
 
 #[test]
-fn the_k0s_procedure_can_be_corrected_and_repeated() {
+fn the_k0s_procedure_can_be_repeated() {
     let dir = create_backups();
     let (dir, procedure) = (dir.path(), plan(dir.path(), "k0s --backup repo"));
     let (scripts, notes) = (commands(&procedure), &procedure["steps"][0]["notes"]);
@@ -244,10 +244,6 @@ fn the_k0s_procedure_can_be_corrected_and_repeated() {
     shell(dir, export).code_is(1).stderr_has(&["--files-from"]);
     assert!(notes.to_string().contains("first run `rm -r export`"));
     shell(dir, &format!("rm -r export\n{export} --files-from host")).ok().stderr_has(&["10.0.0.2"]);
-    let edit = notes.as_array().unwrap().last().unwrap().as_str().unwrap();
-    shell(dir, &edit.replace("vi ", "sed -i s/0.2/0.9/ ")).ok();
-    let run = shell(dir, "lifeboat export edited --from export/k0s.tar.gz --format k0s");
-    run.ok().stderr_has(&["peerAddress to 10.0.0.9"]);
 
     let keep = scripts.iter().find(|(_, script)| script.contains("pki.old")).unwrap();
     let keep = keep.1.replace("/var/lib/k0s", ".");

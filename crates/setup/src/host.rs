@@ -236,6 +236,17 @@ mod tests {
     }
 
     #[test]
+    fn the_config_file_that_a_distributions_unit_names_is_included() {
+        let defaults = Installation::new(hosts::platform::Platform::K0s, "");
+        let installations = vec![Installation { config: "/opt/k0s.yaml".to_owned(), ..defaults }];
+        let report = HostReport { installations, ..HostReport::default() };
+        let root =
+            host(&["/var/lib/k0s/pki/etcd/ca.crt", "/var/lib/k0s/etcd/member/db", "/opt/k0s.yaml"]);
+        let etcd = LocalEtcd::select(&report, root.path(), &[]).unwrap();
+        assert_eq!(etcd.include, ["/opt/k0s.yaml", "/var/lib/k0s/pki"].map(PathBuf::from));
+    }
+
+    #[test]
     fn k3s_with_sqlite_is_rejected() {
         let files = [
             "/var/lib/rancher/k3s/server/tls/etcd/server-ca.crt",

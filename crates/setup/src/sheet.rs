@@ -167,7 +167,7 @@ mod tests {
         let etcd = LocalEtcd { manager, ..LocalEtcd::default() };
         let sheet = render(&settings, &settings.clusters[0], &etcd, &live, &BTreeMap::new());
         let directory = tempfile::tempdir().unwrap();
-        let programs = "systemctl k3s rke2 rke2-killall.sh k0s snap install mv cp rm tar";
+        let programs = "systemctl k3s rke2 rke2-killall.sh k0s snap install mv cp rm tar cd";
         let script = format!(
             "PATH=; mkdir() {{ :; }}; lifeboat() {{ printf '<%s>' lifeboat \"$@\"; return {lifeboat_exit}; }}\n\
              for name in {programs}; do eval \"$name() {{ echo '<$name>'; }}\"; done\n{sheet}"

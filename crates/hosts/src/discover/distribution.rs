@@ -116,12 +116,18 @@ pub fn find(report: &HostReport, root: &Path) -> Option<DistributionEtcd> {
         let [cert, key] = ["crt", "key"].map(|suffix| Some(client.with_added_extension(suffix)));
         let loopback = ["127.0.0.1", "[::1]"].map(|host| format!("https://{host}:{}", layout.port));
         let advertised = process.into_iter().flat_map(|etcd| etcd.config.client_urls());
+        let mut files: Vec<_> = layout.include.iter().map(|path| top.join(path)).collect();
+        // The unit may name a config file outside the usual directory.
+        let config = Path::new(&installation.config);
+        if config.is_absolute() {
+            files.extend([config.to_owned(), config.with_added_extension("d")]);
+        }
         Some(DistributionEtcd {
             installation,
             endpoints: loopback.into_iter().chain(advertised).collect(),
             certificates: ClientCertificates { ca: Some(ca), cert, key },
             data_dir: data_dir.or_else(|| process?.data_dir.clone()),
-            files: layout.include.iter().map(|path| top.join(path)).collect(),
+            files,
         })
     })
 }

@@ -8,6 +8,10 @@ const COPY: &str = "/var/lib/lifeboat-restore";
 /// Where a Talos member's data directory is copied to on this machine.
 const TALOS_DATA: &str = "etcd.old/source";
 const MEMBER_HOST: &str = "MEMBER_HOST";
+/// The directories in `manifests` that k0s generates. It creates them before it fills them, and
+/// deletes the objects of an empty one, so they are not set aside with the user's.
+const K0S_STACKS: &str = "api-config autopilot bootstraprbac calico calico_init coredns etcd-member \
+    helm konnectivity kubeproxy kuberouter metrics metricserver windows";
 const ROOT_ACCESS: &str = "root access to every control plane host";
 /// A running service would back up whatever etcd holds halfway through the procedure.
 const STOP_LIFEBOAT: &str = "! systemctl is-active -q lifeboat || systemctl stop lifeboat";
@@ -25,7 +29,7 @@ pub(super) fn list(input: &ProcedureInput) -> (Vec<String>, Vec<Step>) {
         Platform::K0s => (
             &[
                 ROOT_ACCESS,
-                "for a new host: the same release, installed with `k0s install controller` but not started",
+                "for a new host: the same release, installed with `k0s install controller` and the old flags, but not started",
             ],
             k0s(input),
         ),
@@ -69,6 +73,7 @@ fn rancher(input: &ProcedureInput) -> Vec<Step> {
         .on(&input.others, |host| move_aside(host, &["server/db"]));
     let restore = Step::new("Restore on the first server")
         .note("The reset ends with \"restart without --cluster-reset flag now\".")
+        .note("Every server applies its server/manifests over the restored point: first move away your files that differ from that time.")
         .on([first], |host| format!("{} && {}", cluster_reset(host), host.start_command()));
     let port = if platform == Platform::K3s { 6443 } else { 9345 };
     let mut rejoin = Step::manual("Rejoin the other servers, one at a time").note(
@@ -130,43 +135,81 @@ fn cluster_reset(host: &Installation) -> String {
 fn k0s(input: &ProcedureInput) -> Vec<Step> {
     let first = &input.first;
     let (k0s, dir, config) = (quote(&first.program), quote_path(&first.dir), quote(&first.config));
-    let keep = Step::new("Keep the old data for an undo")
-        // The archive overwrites these two directories, but may lack them.
-        .on([first], |host| {
-            move_aside(host, &["etcd"]) + "\n" + &copy_aside(host, &["pki", "manifests"])
-        })
-        .on(&input.others, |host| move_aside(host, &["etcd", "pki"]));
-    let restore = Step::new("Restore on the first controller")
-        .on([first], |host| {
+    // pki is only copied, because it can hold the user's files, such as an encryption config.
+    let keep = |host: &Installation| {
+        move_aside(host, &["etcd", "manifests"]) + "\n" + &copy_aside(host, &["pki"])
+    };
+    let keep =
+        Step::new("Keep the old data for an undo").on([first], keep).on(&input.others, |host| {
+            // A join does not replace etcd's CA, and a failed one must not reuse the cluster's.
+            let pki = below(host, "pki");
             format!(
-                "{k0s} restore {COPY}/k0s.tar.gz --data-dir {dir} --config-out {COPY}/k0s.yaml &&
-  {{ [ -e {config} ] || [ ! -e {COPY}/k0s.yaml ] || install -D -m 600 {COPY}/k0s.yaml {config}; }} &&
-  {}",
-                host.start_command()
+                "{} &&\n  rm -f {pki}/ca.crt {pki}/ca.key {pki}/etcd/ca.crt {pki}/etcd/ca.key",
+                keep(host)
             )
         });
-    let create = format!("{k0s} token create --role controller --expiry 1h --data-dir {dir}");
+    let restore = Step::new("Restore on the first controller")
+        .note(format!("It takes its addresses from {config}. A host without that file gets the backup's, so on a host with a new"))
+        .note("address, first create it with its own api.address and storage.etcd.peerAddress. This prints the backup's:")
+        .note(format!("tar -xOzf {COPY}/k0s.tar.gz k0s.yaml"))
+        .note("On a new host, the user kube-apiserver must be able to read the files that api.extraArgs names.")
+        .on([first], k0s_restore);
+    let create =
+        format!("{k0s} token create --role controller --expiry 1h --wait --data-dir {dir}");
     let create = remote(input, first, &create);
     let mut rejoin = Step::manual("Rejoin the other controllers, one at a time")
-        .note("A controller that starts without a valid join token creates an empty cluster.");
+        .note("A controller that starts without a valid join token creates an empty cluster.")
+        .note(format!(
+            "Before the next one, wait until `{k0s} etcd member-list` on {} shows it.",
+            first.host
+        ));
     for host in &input.others {
         let file = quote(host.join.as_deref().unwrap_or("/etc/k0s/join.token"));
+        let mut start = format!("test -s {file} && {}", host.start_command());
         if host.join.is_none() {
             let (host, unit) = (&host.host, quote(&host.unit));
             rejoin = rejoin.note(format!(
-                "On {host}, first add `--token-file {file}` with `systemctl edit --full {unit}`."
+                "On {host}, first set `--token-file {file}` with `systemctl edit --full {unit}`, in place of any other token."
             ));
+            start = format!(
+                "{{ systemctl show -p ExecStart {unit} | grep -qF {file} ||\n  ! echo 'first set --token-file in the unit' >&2; }} &&\n  {start}"
+            );
         }
         let store = remote(input, host, &format!("install -D -m 600 /dev/stdin {file}"));
-        rejoin = rejoin
-            .here(format!("{create} |\n  {store}"))
-            .on([host], |host| format!("test -s {file} && {}", host.start_command()));
+        rejoin = rejoin.here(format!("{create} |\n  {store}")).on([host], |_| start.clone());
     }
+    let manifests = Step::manual("Put back your own manifests, after checking them")
+        .note("k0s applies them over the restored point, and deletes the objects that a directory no longer lists.")
+        .note(format!("Each host's are in manifests.old (after several attempts, manifests.old.~1~), and the backup's in {COPY}/k0s/manifests."))
+        .note(format!("For each DIR of yours, check `{k0s} kubectl diff -f DIR`, then copy DIR into manifests."))
+        .on(input.all(), |host| format!("[ ! -d {0}.old ] || ls {0}.old", below(host, "manifests")));
     let check = check(first, &format!("{k0s} kubectl --data-dir {dir}"));
-    let export = export(input, "k0s.tar.gz")
-        .note(format!("If it prints a peerAddress that is not the address of {}, correct it in the archive:", first.host))
-        .note("(mkdir export/k0s && cd export/k0s && tar -xpzf ../k0s.tar.gz && vi k0s.yaml && tar -czf ../k0s.tar.gz *)");
-    vec![export, copy(input), stop(input), keep, restore, rejoin, check]
+    let export = export(input, "k0s.tar.gz");
+    vec![export, copy(input), stop(input), keep, restore, rejoin, check, manifests]
+}
+
+/// Repacks the archive for this host: `k0s restore` takes the member's address from the archived
+/// config, which may be another controller's, and installs manifests that are older than the point.
+fn k0s_restore(host: &Installation) -> String {
+    let (k0s, dir, config) = (quote(&host.program), quote_path(&host.dir), quote(&host.config));
+    let (files, manifests) = (format!("{COPY}/k0s"), below(host, "manifests"));
+    format!(
+        "rm -rf {files} && mkdir {files} &&
+  tar -C {files} -xpzf {COPY}/k0s.tar.gz &&
+  {{ [ -e {config} ] || install -D -m 600 {files}/k0s.yaml {config}; }} &&
+  cp {config} {files}/k0s.yaml &&
+  (cd {files} && tar -I 'gzip -1' --anchored --exclude manifests -cf ../restore.tar.gz *) &&
+  {k0s} restore {COPY}/restore.tar.gz --data-dir {dir} --config-out {files}/k0s.yaml &&
+  {{ [ -e {manifests}.old ] || [ ! -e {files}/manifests ] ||
+    cp -a {files}/manifests {manifests}.old; }} &&
+  mkdir -p {manifests} &&
+  for stack in {K0S_STACKS}; do
+    [ ! -d {manifests}.old/$stack ] || cp -a {manifests}.old/$stack {manifests}/
+  done &&
+  {} &&
+  echo 'k0s starts without your own manifests; a later step puts them back'",
+        host.start_command()
+    )
 }
 
 fn talos(input: &ProcedureInput) -> Vec<Step> {
@@ -380,7 +423,8 @@ fn copy(input: &ProcedureInput) -> Step {
             .note(format!("Only if {} is a new host: after the copy, install the backup's certificates and configuration there, and correct their names and addresses.", input.first.host))
             .note("The second command replaces and lists the files that differ, and keeps each as FILE.~N~:")
             .note(format!("tar -C {COPY}/files -cf - . | tar -C / -xf - --skip-old-files"))
-            .note(format!(r"(cd {COPY}/files && find -L . -type f ! -exec cmp -s {{}} /{{}} \; -exec cp -pv --backup=numbered {{}} /{{}} \;)"));
+            .note(format!(r"(cd {COPY}/files && find -L . -type f ! -exec cmp -s {{}} /{{}} \; -exec cp -pv --backup=numbered {{}} /{{}} \;)"))
+            .note("systemctl daemon-reload");
     }
     match input.is_local {
         true => step.here("[ -e /etc/lifeboat ] || cp -a export/files/etc/lifeboat /etc/"),

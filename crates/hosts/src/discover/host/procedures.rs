@@ -26,6 +26,34 @@ fn check(hosts: Vec<Installation>, texts: &[&str]) -> String {
     text
 }
 
+/// Returns the commands that `host` runs in the steps whose titles start with one of `titles`.
+fn script_of(hosts: Vec<Installation>, host: &str, titles: &[&str]) -> String {
+    let input = ProcedureInput::for_hosts(hosts, ExportSource::default(), Default::default());
+    let steps = Procedure::new(&input.unwrap()).steps.into_iter();
+    let steps = steps.filter(|step| titles.iter().any(|title| step.title.starts_with(title)));
+    let own = steps.flat_map(|step| step.commands).filter(|it| it.hosts.iter().any(|h| h == host));
+    own.map(|commands| commands.script + "\n").collect()
+}
+
+/// Creates the `PATH=LINE` files, runs a script with their directory as `/`, and returns its output.
+#[track_caller]
+fn run_on(files: &[&str], script: &str) -> String {
+    let root = tempfile::tempdir().unwrap();
+    for file in files {
+        let (path, line) = file.split_once('=').unwrap();
+        let path = root.path().join(path.trim_start_matches('/'));
+        std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+        std::fs::write(path, format!("{line}\n")).unwrap();
+    }
+    let mut script = script.to_owned();
+    for top in ["/var/", "/etc/", "/home/", "/usr/local/"] {
+        script = script.replace(&format!(" {top}"), &format!(" \"$ROOT\"{top}"));
+    }
+    let run = Command::new("sh").args(["-ec", &script]).env("ROOT", root.path()).output().unwrap();
+    assert!(run.status.success(), "{run:?}\n{script}");
+    String::from_utf8(run.stdout).unwrap()
+}
+
 #[test]
 fn k3s_is_reset_on_the_server_that_joins_no_other_with_its_own_settings() {
     let unit = "[Service]\nEnvironmentFile=-/etc/k3s.env\nEnvironmentFile=-/missing\n\
@@ -86,13 +114,71 @@ fn k0s_controllers_rejoin_with_a_new_token() {
         &[
             "--format k0s",
             "-T /k/etcd /k/etcd.old",
-            "/bin/k0s restore /var/lib/lifeboat-restore/k0s.tar.gz --data-dir /k",
             "[ -e /c.yaml ]",
-            "ssh c1 'sudo /bin/k0s token create --role controller",
+            "/bin/k0s restore /var/lib/lifeboat-restore/restore.tar.gz --data-dir /k",
+            "ssh c1 'sudo /bin/k0s token create --role controller --expiry 1h --wait",
             "ssh 'c 2' 'sudo install -D -m 600 /dev/stdin /t'",
             "test -s /t && systemctl start k0scontroller",
         ],
     );
+}
+
+#[test]
+fn k0s_is_restored_with_the_hosts_address_and_starts_without_the_users_manifests() {
+    // Like k0s, the stand-in copies the archive over the data directory.
+    let prepare = r#"
+        (cd /var/archive && tar -czf /var/k0s.tar.gz *)
+        install -D /var/k0s.tar.gz /var/lib/lifeboat-restore/k0s.tar.gz
+        k0s() { mkdir -p "$4" && tar -C "$4" -xzf "$2"; }
+        systemctl() { (cd /var/lib/k0s && cat k0s.yaml /etc/k0s/k0s.yaml pki/ca.key manifests/*/*); }"#;
+    let hosts = vec![Installation::new(Platform::K0s, "c1")];
+    let steps = script_of(hosts, "c1", &["Keep", "Restore"]);
+    let script = format!("{prepare}\n{steps}cat /var/lib/k0s/manifests.old/app/*");
+    let archive = [
+        "/var/archive/k0s.yaml=base-address",
+        "/var/archive/pki/ca.key=base-ca",
+        "/var/archive/manifests/app/a.yaml=base-app",
+        "/var/archive/manifests/helm/a.yaml=base-helm",
+    ];
+    let host = [
+        "/etc/k0s/k0s.yaml=own-address",
+        "/var/lib/k0s/pki/ca.key=own-ca",
+        "/var/lib/k0s/manifests/app/a.yaml=own-app",
+        "/var/lib/k0s/manifests/helm/a.yaml=own-helm",
+    ];
+    for (files, expected) in [
+        (&host[..], "own-address own-address base-ca own-helm own-app"),
+        (&host[..1], "own-address own-address base-ca base-helm base-app"),
+        (&host[..0], "base-address base-address base-ca base-helm base-app"),
+    ] {
+        let output = run_on(&[&archive[..], files].concat(), &script);
+        let lines: Vec<_> = output.lines().filter(|line| !line.starts_with("k0s starts")).collect();
+        assert_eq!(lines.join(" "), expected);
+    }
+}
+
+#[test]
+fn a_k0s_controller_keeps_the_users_files_and_never_starts_without_a_token() {
+    let hosts = || ["c1", "c2"].map(|host| Installation::new(Platform::K0s, host)).to_vec();
+    let files = [
+        "/var/lib/k0s/pki/ca.key=",
+        "/var/lib/k0s/pki/etcd/ca.key=",
+        "/var/lib/k0s/pki/encryption.yaml=",
+        "/var/lib/k0s/manifests/app/a.yaml=",
+    ];
+    let keep = script_of(hosts(), "c2", &["Keep"]);
+    let left = run_on(&files, &format!("{keep}cd /var/lib/k0s; find * -type f ! -path '*.old/*'"));
+    assert_eq!(left, "pki/encryption.yaml\n");
+
+    let rejoin = script_of(hosts(), "c2", &["Rejoin"]);
+    let (token, flag) = (["/etc/k0s/join.token=t"], "--token-file /etc/k0s/join.token");
+    for (files, flags, expected) in
+        [(&token[..], flag, "started\n"), (&token[..], "", ""), (&token[..0], flag, "")]
+    {
+        let systemctl = format!("if [ $1 = show ]; then echo k0s {flags}; else echo started; fi");
+        let script = format!("systemctl() {{ {systemctl}; }}\n{rejoin}true");
+        assert_eq!(run_on(files, &script), expected, "{files:?} {flags}");
+    }
 }
 
 #[test]
