@@ -236,6 +236,17 @@ mod tests {
     }
 
     #[test]
+    fn openshift_is_found_with_the_ca_of_its_release() {
+        let maps = "/etc/kubernetes/static-pod-resources/etcd-certs/configmaps";
+        let old = format!("{maps}/etcd-serving-ca/ca-bundle.crt");
+        let new = format!("{maps}/etcd-all-bundles/server-ca-bundle.crt");
+        let files = ["/var/lib/etcd/member/snap/db", old.as_str(), new.as_str()];
+        for (files, ca) in [(&files[..2], &old), (&files[..], &new)] {
+            assert_eq!(select(files).unwrap().tls.ca, Some(PathBuf::from(ca)));
+        }
+    }
+
+    #[test]
     fn the_config_file_that_a_distributions_unit_names_is_included() {
         let defaults = Installation::new(hosts::platform::Platform::K0s, "");
         let installations = vec![Installation { config: "/opt/k0s.yaml".to_owned(), ..defaults }];

@@ -50,7 +50,16 @@ const KOPS: Layout = Layout {
     include: &["/srv/kubernetes", "/etc/kubernetes/pki", "/etc/kubernetes/manifests"],
 };
 
-const LAYOUTS: [Layout; 7] = [
+const OPENSHIFT: Layout = Layout {
+    platform: Platform::OpenShift,
+    top: Platform::OpenShift.default_dir(),
+    port: 2379,
+    ca: "etcd-certs/configmaps/etcd-all-bundles/server-ca-bundle.crt",
+    client: "etcd-certs/secrets/etcd-all-certs/etcd-peer-*",
+    include: &["/etc/kubernetes/static-pod-resources", "/etc/kubernetes/manifests"],
+};
+
+const LAYOUTS: [Layout; 8] = [
     K3S,
     Layout { platform: Platform::Rke2, top: Platform::Rke2.default_dir(), ..K3S },
     Layout {
@@ -61,14 +70,9 @@ const LAYOUTS: [Layout; 7] = [
         client: "pki/apiserver-etcd-client",
         include: &["pki", "manifests", "/etc/k0s", "/etc/systemd/system/k0scontroller.service"],
     },
-    Layout {
-        platform: Platform::OpenShift,
-        top: Platform::OpenShift.default_dir(),
-        port: 2379,
-        ca: "etcd-certs/configmaps/etcd-all-bundles/server-ca-bundle.crt",
-        client: "etcd-certs/secrets/etcd-all-certs/etcd-peer-*",
-        include: &["/etc/kubernetes/static-pod-resources", "/etc/kubernetes/manifests"],
-    },
+    OPENSHIFT,
+    // Before 4.17. An upgraded host may still have this file, so it comes second.
+    Layout { ca: "etcd-certs/configmaps/etcd-serving-ca/ca-bundle.crt", ..OPENSHIFT },
     KOPS,
     Layout { top: "/etc/kubernetes/pki", ..KOPS },
     Layout {

@@ -12,6 +12,8 @@ const MEMBER_HOST: &str = "MEMBER_HOST";
 /// deletes the objects of an empty one, so they are not set aside with the user's.
 const K0S_STACKS: &str = "api-config autopilot bootstraprbac calico calico_init coredns etcd-member \
     helm konnectivity kubeproxy kuberouter metrics metricserver windows";
+/// OpenShift has this script from 4.18, which also changed the restore procedure.
+const DISABLE_ETCD: &str = "/usr/local/bin/disable-etcd.sh";
 const ROOT_ACCESS: &str = "root access to every control plane host";
 /// A running service would back up whatever etcd holds halfway through the procedure.
 const STOP_LIFEBOAT: &str = "! systemctl is-active -q lifeboat || systemctl stop lifeboat";
@@ -244,28 +246,59 @@ fn openshift(input: &ProcedureInput) -> Vec<Step> {
             "oc patch etcd/cluster --type=merge -p '{{\"spec\": {{\"unsupportedConfigOverrides\": {value}}}}}'"
         )
     };
-    let stop = stop(input).note(
-        "For a single node, or a release without this script, follow that release's documentation with the copied directory.",
-    );
+    let stop = stop(input)
+        .note("For a single node, follow that release's documentation with the copied directory.");
+    let data = Vec::from_iter(Platform::OpenShift.etcd_dir());
+    let clients = "kube-apiserver kube-controller-manager kube-scheduler";
+    let redeploy = ["etcd", "kubeapiserver", "kubecontrollermanager", "kubescheduler"].map(|kind| {
+        format!(
+            r#"oc patch {kind}/cluster --type=merge -p '{{"spec": {{"forceRedeploymentReason": "recovery-'"$(date +%s)"'"}}}}'"#
+        )
+    });
     vec![
         export(input, "backup"),
         copy(input),
         Step { is_manual: true, ..stop },
         Step::new("Keep the old data for an undo")
-            .on(input.all(), |host| copy_aside(host, host.platform.etcd_dir().as_slice())),
+            .note("Before 4.18, the other hosts must also be left without data and a control plane.")
+            .on([&input.first], |host| copy_aside(host, &data))
+            .on(&input.others, |host| {
+                format!(
+                    "if [ -e {DISABLE_ETCD} ]; then\n{}\nelse\n{}\n{}\nfi",
+                    copy_aside(host, &data),
+                    stop_openshift_pods(clients),
+                    move_aside(host, &data)
+                )
+            }),
         Step::new("Restore on the recovery host")
             .note("With a cluster-wide proxy, first export HTTP_PROXY, HTTPS_PROXY and NO_PROXY.")
             .on([&input.first], |_| format!("/usr/local/bin/cluster-restore.sh {COPY}/backup")),
         Step::manual("When the API responds, let the etcd operator rejoin the other hosts")
             .note("This turns the quorum guard off until the cluster is stable.")
-            .here(format!(
-                "{}\noc adm wait-for-stable-cluster\n{}",
-                overrides("{\"useUnsupportedUnsafeNonHANonProductionUnstableEtcd\": true}"),
-                overrides("null")
-            )),
+            .here(overrides("{\"useUnsupportedUnsafeNonHANonProductionUnstableEtcd\": true}")),
+        Step::manual("Only before 4.18: restart the kubelets, and redeploy the control plane")
+            .note("After each patch, wait until `oc get KIND/cluster -o yaml` shows AllNodesAtLatestRevision.")
+            .note("That release's documentation has further steps for the network plugin and for lost machines.")
+            .on(input.all(), |_| "systemctl restart kubelet".to_owned())
+            .here(redeploy.join("\n")),
+        Step::manual("Turn the quorum guard back on")
+            .here(format!("oc adm wait-for-stable-cluster\n{}", overrides("null"))),
         Step::manual("Check the cluster, and approve pending node certificates")
             .here("oc get nodes\noc get pods -n openshift-etcd\noc get csr"),
     ]
+}
+
+/// Moves the manifests to where OpenShift's own scripts do, and waits for the containers to exit.
+fn stop_openshift_pods(names: &str) -> String {
+    let (manifest, stopped) =
+        ("/etc/kubernetes/manifests/$pod-pod.yaml", "/home/core/assets/manifests-stopped");
+    format!(
+        r#"mkdir -p {stopped}
+for pod in {names}; do
+  [ ! -e {manifest} ] || mv {manifest} {stopped}/
+  timeout 600 sh -c "while crictl ps -q --name '^$pod\$' | grep -q .; do sleep 1; done"
+done"#
+    )
 }
 
 fn kops(input: &ProcedureInput) -> Vec<Step> {
@@ -438,7 +471,10 @@ fn stop(input: &ProcedureInput) -> Step {
 
 fn stop_etcd(host: &Installation) -> String {
     let stop = match host.platform {
-        Platform::OpenShift => "/usr/local/bin/disable-etcd.sh".to_owned(),
+        Platform::OpenShift => format!(
+            "if [ -e {DISABLE_ETCD} ]; then {DISABLE_ETCD}; else\n{}\nfi",
+            stop_openshift_pods("etcd")
+        ),
         Platform::Kops => format!("systemctl stop kubelet\n{}", stop_containers("^etcd-manager")),
         Platform::MicroK8s => "snap stop microk8s".to_owned(),
         _ => host.stop_command(),

@@ -182,6 +182,25 @@ fn a_k0s_controller_keeps_the_users_files_and_never_starts_without_a_token() {
 }
 
 #[test]
+fn openshift_is_stopped_with_or_without_its_script() {
+    let hosts = ["m1", "m2"].map(|host| Installation::new(Platform::OpenShift, host)).to_vec();
+    let steps = script_of(hosts, "m2", &["Stop", "Keep"]);
+    let script = format!(
+        "systemctl() {{ false; }}; timeout() {{ :; }}; chmod -R +x \"$ROOT\"\n{steps}\
+         ls /etc/kubernetes/manifests; ls /var/lib/"
+    );
+    let files = [
+        "/var/lib/etcd/member/db=",
+        "/etc/kubernetes/manifests/etcd-pod.yaml=",
+        "/etc/kubernetes/manifests/kube-apiserver-pod.yaml=",
+        "/usr/local/bin/disable-etcd.sh=echo disabled",
+    ];
+    assert_eq!(run_on(&files[..3], &script), "etcd.old\n");
+    let untouched = "disabled\netcd-pod.yaml\nkube-apiserver-pod.yaml\netcd\netcd.old\n";
+    assert_eq!(run_on(&files, &script), untouched);
+}
+
+#[test]
 fn the_other_platforms_keep_the_old_data_before_they_restore() {
     let host = |name: &str| vec![install("h", &[("system", &format!("platform={name}"))])];
     check(host("talos"), &["--format talos", "copy /var/lib/etcd", "reset", "--recover-from"]);
