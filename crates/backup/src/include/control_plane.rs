@@ -3,7 +3,7 @@
 //! `root` is the directory that stands for `/`.
 
 use super::FileSelection;
-use etcd_launch::StaticPod;
+use etcd_launch::{Platform, StaticPod, SystemdUnit};
 use std::{
     fs,
     path::{Path, PathBuf},
@@ -43,7 +43,8 @@ const CONTROL_PLANE: [&str; 3] = ["kube-apiserver", "kube-controller-manager", "
 /// omitted, because they would fail the backup.
 pub fn discover_files(included: &[PathBuf], root: &Path) -> Vec<PathBuf> {
     let files = KUBERNETES_FILES.into_iter().chain([SUPER_ADMIN]);
-    let mut found = with_api_server_files(files.map(PathBuf::from).collect(), root);
+    let files = files.map(PathBuf::from).chain(files_of_distributions(root));
+    let mut found = with_api_server_files(files.collect(), root);
     found.retain(|path| {
         !included.iter().any(|known| path.starts_with(known))
             && FileSelection::new(&[below(root, path)]).is_ok()
@@ -135,6 +136,32 @@ fn files_of_units(root: &Path) -> Vec<PathBuf> {
     files
 }
 
+/// Covers the units of k3s, RKE2 and k0s with their drop-ins and environment files. Installers can
+/// add a suffix to the unit's name.
+fn files_of_distributions(root: &Path) -> Vec<PathBuf> {
+    let prefixes = [Platform::K3s, Platform::Rke2, Platform::K0s].map(Platform::default_unit);
+    let mut files = Vec::new();
+    for directory in UNIT_DIRS.into_iter().chain(["/usr/local/lib/systemd/system"]) {
+        for entry in list(&below(root, directory)) {
+            let name = entry.file_name().and_then(|name| name.to_str()).unwrap_or_default();
+            let unit = name.trim_end_matches(".d");
+            if !unit.ends_with(".service") || !prefixes.iter().any(|it| unit.starts_with(*it)) {
+                continue;
+            }
+            // A package reinstalls its own units.
+            if !directory.starts_with("/usr/lib/") {
+                files.push(Path::new(directory).join(name));
+            }
+            for text in list(&entry).iter().chain([&entry]).flat_map(fs::read_to_string) {
+                let parsed = SystemdUnit::parse(unit, &Default::default(), &text, None);
+                let named = parsed.environment_files().iter().map(PathBuf::from);
+                files.extend(named.filter(|path| below(root, path).is_file()));
+            }
+        }
+    }
+    files
+}
+
 fn below(root: &Path, path: impl AsRef<Path>) -> PathBuf {
     root.join(path.as_ref().strip_prefix("/").unwrap_or(path.as_ref()))
 }
@@ -214,5 +241,35 @@ spec:
         ];
         let found = discover_files(&["/etc/kubernetes/pki".into()], &root);
         assert_eq!(found, expected.map(PathBuf::from));
+    }
+
+    #[test]
+    fn the_units_of_distributions_are_included_with_drop_ins_and_environment_files() {
+        let rke2 = "[Service]\nEnvironmentFile=-/etc/default/%N\nEnvironmentFile=-/etc/sysconfig/%N\n\
+            EnvironmentFile=-/usr/local/lib/systemd/system/%N.env";
+        let files = [
+            ("/etc/k3s.env", "", true),
+            ("/etc/sysconfig/rke2-server", "", true),
+            ("/etc/systemd/system/k3s-a.service", "", true),
+            (
+                "/etc/systemd/system/k3s-a.service.d/a.conf",
+                "[Service]\nEnvironmentFile=/etc/k3s.env",
+                true,
+            ),
+            ("/etc/systemd/system/other.service", "", false),
+            ("/etc/systemd/system/rke2-server.service.d/proxy.conf", "", true),
+            ("/usr/lib/systemd/system/rke2-server.service", rke2, false),
+            ("/usr/local/lib/systemd/system/rke2-server.env", "", true),
+        ];
+        let root = tempfile::tempdir().unwrap();
+        for (file, text, _) in files {
+            fs::create_dir_all(below(root.path(), file).parent().unwrap()).unwrap();
+            fs::write(below(root.path(), file), text).unwrap();
+        }
+        let found = discover_files(&[], root.path());
+        for (file, _, is_included) in files {
+            let is_found = found.iter().any(|path| Path::new(file).starts_with(path));
+            assert_eq!(is_found, is_included, "{file}");
+        }
     }
 }

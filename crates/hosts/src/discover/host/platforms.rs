@@ -69,25 +69,28 @@ fn has(dir: &Path, what: &str, files: &InventoryFiles<'_>, inventory: &HostInven
 
 /// The unit's arguments without those that can hold a credential, or that a reset sets itself.
 fn reset_arguments(words: &[String]) -> Vec<String> {
-    const OMITTED: [&str; 7] =
-        ["token", "key", "vpn-auth", "datastore", "etcd-s3", "kube-", "data-dir"];
-    let mut kept = Vec::new();
-    let (mut omits, mut is_secret_next) = (true, false);
-    for word in words {
-        if std::mem::take(&mut is_secret_next) {
-            continue;
-        }
+    const OMITTED: [&str; 6] = ["token", "key", "vpn-auth", "datastore", "etcd-s3", "data-dir"];
+    let is_secret = |name: &str| name == "t" || name.ends_with("token") || name.ends_with("key");
+    let (mut kept, mut omits, mut words) = (Vec::new(), true, words.iter());
+    while let Some(word) = words.next() {
+        let mut option = vec![word.clone()];
         if word.starts_with('-') {
             let name = word.trim_start_matches('-').split('=').next().unwrap_or_default();
+            // `--kube-apiserver-arg NAME=VALUE` passes a flag on to a component.
+            let is_passed_on = name.ends_with("-arg");
+            // These values may themselves start with a dash.
+            if !word.contains('=') && (is_secret(name) || is_passed_on) {
+                option.extend(words.next().cloned());
+            }
+            let text = option.join("=");
             omits = matches!(name, "t" | "s" | "d" | "server")
                 || OMITTED.iter().any(|part| name.contains(part))
-                || word.contains("(redacted)");
-            // A secret may itself start with a dash.
-            is_secret_next = !word.contains('=')
-                && (name == "t" || name.ends_with("token") || name.ends_with("key"));
+                || text.contains("(redacted)")
+                || (name.starts_with("kube-") && name.ends_with("-env"))
+                || (is_passed_on && text.split('=').nth(1).is_some_and(is_secret));
         }
         if !omits {
-            kept.push(word.clone());
+            kept.extend(option);
         }
     }
     kept

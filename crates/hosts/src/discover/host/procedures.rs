@@ -81,6 +81,23 @@ fn k3s_is_reset_on_the_server_that_joins_no_other_with_its_own_settings() {
 }
 
 #[test]
+fn a_reset_keeps_the_arguments_of_components_unless_they_hold_a_credential() {
+    for (arguments, is_kept) in [
+        ("--kube-apiserver-arg=encryption-provider-config=/keys.yaml", true),
+        ("--kube-apiserver-arg --token-auth-file=/tokens", true),
+        ("--kube-proxy-arg proxy-mode=ipvs --kube-apiserver-image=registry/api", true),
+        ("--kube-apiserver-arg oidc-client-secret=(redacted)", false),
+        ("--kube-scheduler-arg=--access-token=hunter2", false),
+        ("--kube-apiserver-extra-env AUTH=hunter2", false),
+    ] {
+        let unit = format!("[Service]\nExecStart=/bin/k3s server {arguments} --cluster-init");
+        let kept = install("s1", &[("unit k3s.service", &unit)]).arguments.join(" ");
+        let expected = if is_kept { arguments } else { "" };
+        assert_eq!(kept, format!("{expected} --cluster-init").trim_start());
+    }
+}
+
+#[test]
 fn rke2_is_read_from_its_config_files_and_its_pods_are_stopped() {
     let config = "data-dir: /old\n  \"data-dir\": \"/data\",\n\"server\": https://lb:9345 # VIP";
     let host = install(
