@@ -15,11 +15,13 @@ import pathlib
 import re
 import subprocess
 import sys
+import tomllib
 
 import helm_python as helm
 import yaml
 
 CHART = "charts/lifeboat"
+VERSION = tomllib.loads(pathlib.Path("Cargo.toml").read_text())["workspace"]["package"]["version"]
 failures = []
 
 
@@ -138,7 +140,7 @@ def check_coreos(base, folder):
     everywhere = Rendered("coreos-compat", [(folder / "coreos.yaml").read_text()])
     everywhere.check("lifeboat", "lifeboat:latest")
     chart = of_chart("coreosCompat", {"coreosCompat": True})
-    chart.check("backup", "lifeboat:0.1.0")
+    chart.check("backup", f"lifeboat:{VERSION}")
     for one in (everywhere, chart):
         kinds = [rule for rule in one.rules() if rule[1] == "customresourcedefinitions"]
         check(len(kinds) == 1 and COREOS in kinds[0][3], f"{one.name}: its definition may be read too")
@@ -162,10 +164,12 @@ def check_coreos(base, folder):
 
 
 def check_chart(base):
+    chart = yaml.safe_load(pathlib.Path(CHART, "Chart.yaml").read_text())
+    check(chart["version"] == chart["appVersion"] == VERSION, f"Chart.yaml: version and appVersion are {VERSION}, as in Cargo.toml")
     for message in helm.lint(CHART, strict=True)["messages"]:
         check(message["severity"] < 2 or "icon" in message["error"], f"helm lint: {message['error']}")
     plain = of_chart("plain")
-    plain.check("backup", "lifeboat:0.1.0")
+    plain.check("backup", f"lifeboat:{VERSION}")
     check(plain.rules() == base.rules(), "chart, plain: the rights of the base")
     definitions = plain.of("CustomResourceDefinition")
     kept = all(one["metadata"]["annotations"]["helm.sh/resource-policy"] == "keep" for one in definitions)
@@ -179,14 +183,14 @@ def check_chart(base):
         check(not plain.of(kind), f"chart, plain: no {kind}, whose kind may not be there")
 
     one = of_chart("namespaced", {"namespaced": True, "crds": {"install": False}})
-    one.check("backup", "lifeboat:0.1.0")
+    one.check("backup", f"lifeboat:{VERSION}")
     one.check_inside("backup")
     (deployment,) = one.of("Deployment")
     words = deployment["spec"]["template"]["spec"]["containers"][0]["args"]
     check("--all-namespaces" not in words, "chart, namespaced: it watches its own")
 
     some = of_chart("some namespaces", {"watchNamespaces": ["a", "b"]})
-    some.check("backup", "lifeboat:0.1.0")
+    some.check("backup", f"lifeboat:{VERSION}")
     where = {binding["metadata"]["namespace"] for binding in some.of("RoleBinding")}
     check(where == {"a", "b", "backup"}, "chart, some namespaces: bound in each, and for the Lease at home")
     cluster = [binding["roleRef"]["name"] for binding in some.of("ClusterRoleBinding")]

@@ -206,7 +206,7 @@ install_operator() {
   mkdir "$work/overlay"
   {
     # shellcheck disable=SC2016 # the marks of Markdown
-    sed -n '/^```yaml/,/^```$/{/^```/d;p}' deploy/operator/README.md | sed -e 's|example.com/lifeboat|localhost/lifeboat|; s|"0.1.0"|test|' \
+    sed -n '/^```yaml/,/^```$/{/^```/d;p}' deploy/operator/README.md | sed -e 's|example.com/lifeboat|localhost/lifeboat|; s|"VERSION"|test|' \
       -e "s|\.\./lifeboat/deploy/operator|$(realpath --relative-to="$work/overlay" deploy/operator)|"
     echo "replicas: [{name: lifeboat-operator, count: $1}]"
   } >"$work/overlay/kustomization.yaml"
