@@ -52,6 +52,12 @@ def said_by(*command):
     return subprocess.run(command, check=False, capture_output=True, text=True).stdout
 
 
+def architecture_of(path: str) -> str:
+    """Reads e_machine in the ELF header."""
+    with open(path, "rb") as file:
+        return {62: "amd64", 183: "arm64"}[int.from_bytes(file.read(20)[18:], "little")]
+
+
 def loader_of(path: str) -> list[str]:
     """ldd omits the loader of a position-independent program that needs no library."""
     with open(path, "rb") as file:
@@ -105,7 +111,7 @@ def main():
         command = {"Env": ["PATH=/bin"], "Cmd": SLEEP}
     digest = hashlib.sha256(content).hexdigest()
     config = json.dumps({
-        "architecture": {"x86_64": "amd64", "aarch64": "arm64"}[os.uname().machine],
+        "architecture": architecture_of(arguments.lifeboat or arguments.programs[0]),
         "os": "linux",
         "config": command,
         "rootfs": {"type": "layers", "diff_ids": ["sha256:" + digest]},

@@ -1,8 +1,9 @@
 #!/usr/bin/env bash
-# Packs a static binary of this machine's architecture as administrators install it:
+# Packs a static binary as administrators install it:
 #   tools/package.sh BINARY FOLDER
 # FOLDER gets a .deb, an .rpm and the archive of a container image, each with its digest beside it. They need dpkg-deb,
-# rpmbuild and python3; one whose tool is missing is left out, and that is said.
+# rpmbuild and python3; one whose tool is missing is left out, and that is said. A binary of another architecture
+# needs qemu-user, because it generates its own man pages and completions.
 set -euo pipefail
 shopt -s inherit_errexit
 umask 022
@@ -13,13 +14,14 @@ mkdir -p "$2"
 binary=$(realpath "$1") folder=$(realpath "$2")
 cd "$(dirname "$0")/.."
 
-machine=$(uname -m)
-case $machine in
-  x86_64) arch=amd64 ;;
-  aarch64) arch=arm64 ;;
-  *) say "no packages are made for $machine"; exit 1 ;;
+case $(od -An -tu2 -j18 -N2 "$binary" | tr -d ' ') in # e_machine in the ELF header
+  62) arch=amd64 machine=x86_64 ;;
+  183) arch=arm64 machine=aarch64 ;;
+  *) say "$binary is not an amd64 or arm64 binary"; exit 1 ;;
 esac
-version=$("$binary" version | cut -d' ' -f2)
+run=("$binary")
+[ "$machine" = "$(uname -m)" ] || run=("qemu-$machine" "$binary")
+version=$("${run[@]}" version | cut -d' ' -f2)
 package_version=${version//-/\~} # so that 1.0.0-rc1 comes before 1.0.0
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
@@ -35,10 +37,10 @@ lay_out_files() {
     sed 's|/usr/local/bin/lifeboat|/usr/bin/lifeboat|' "$unit" | write_file "$tree/usr/lib/systemd/system/${unit##*/}"
   done
   write_file "$tree/usr/lib/sysusers.d/lifeboat.conf" <deploy/systemd/lifeboat.sysusers
-  "$binary" completions bash | write_file "$share/bash-completion/completions/lifeboat"
-  "$binary" completions fish | write_file "$share/fish/vendor_completions.d/lifeboat.fish"
-  "$binary" completions zsh | write_file "$share/zsh/$2/_lifeboat"
-  "$binary" man-pages "$share/man/man1"
+  "${run[@]}" completions bash | write_file "$share/bash-completion/completions/lifeboat"
+  "${run[@]}" completions fish | write_file "$share/fish/vendor_completions.d/lifeboat.fish"
+  "${run[@]}" completions zsh | write_file "$share/zsh/$2/_lifeboat"
+  "${run[@]}" man-pages "$share/man/man1"
   gzip -9n "$share"/man/man1/*
   write_file "$share/doc/lifeboat/copyright" <LICENSE
   # The runbook must be at hand when nothing else can be reached.
@@ -61,7 +63,7 @@ build_deb() {
 build_rpm() {
   lay_out_files "$work/rpm" site-functions
   cp -r deploy/packages "$work/scripts" # rpmbuild takes no blank in their path
-  rpmbuild -bb --quiet --define "_topdir $work/rpmbuild" --define "_dbpath $work/rpmdb" \
+  rpmbuild -bb --quiet --target "$machine-linux" --define "_topdir $work/rpmbuild" --define "_dbpath $work/rpmdb" \
     --define "lifeboat_version $package_version" --define "lifeboat_tree $work/rpm" \
     --define "lifeboat_scripts $work/scripts" deploy/packages/lifeboat.spec >&2
   mv "$work"/rpmbuild/RPMS/*/*.rpm "$1"
@@ -77,6 +79,7 @@ make_package() {
   say "$3, $(stat -c %s "$folder/$3") bytes"
 }
 
-make_package dpkg-deb build_deb "lifeboat_$package_version-1_$arch.deb"
-make_package rpmbuild build_rpm "lifeboat-$package_version-1.$machine.rpm"
+# File names keep the hyphen, because GitHub renames a release file with a tilde.
+make_package dpkg-deb build_deb "lifeboat_$version-1_$arch.deb"
+make_package rpmbuild build_rpm "lifeboat-$version-1.$machine.rpm"
 make_package python3 build_image "lifeboat-$version-image-$arch.tar"
