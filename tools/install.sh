@@ -67,7 +67,7 @@ apt_install() {
 }
 
 install_system_packages() {
-  if wanted lint unit features docs e2e kube packages fuzz old demo compiler; then
+  if wanted lint unit features docs deploy e2e kube packages fuzz old demo compiler; then
     # Rust needs the C library's start files too, which gcc only recommends.
     [[ $(cc -print-file-name=Scrt1.o 2>/dev/null) = /* ]] || packages+=(gcc libc6-dev)
   fi
@@ -244,6 +244,7 @@ fi
 ! wanted features deploy e2e old kube packages fresh bench console || provide curl curl
 ! wanted unit features e2e old || provide procps kill pkill
 ! wanted e2e old kube || { provide age age age-keygen; provide wget wget; provide openssh-client ssh ssh-keygen; }
+! wanted deploy || { provide openssh-client ssh ssh-keygen; provide skopeo skopeo; }
 ! wanted console bench || provide age age-keygen
 ! wanted unit deploy e2e old kube packages bench || provide xz-utils xz
 ! wanted lint || [ "$(uname -m)" = x86_64 ] || provide shellcheck shellcheck
