@@ -151,8 +151,8 @@ fn k0s(input: &ProcedureInput) -> Vec<Step> {
             )
         });
     let restore = Step::new("Restore on the first controller")
-        .note(format!("It takes its addresses from {config}. A host without that file gets the backup's, so on a host with a new"))
-        .note("address, first create it with its own api.address and storage.etcd.peerAddress. This prints the backup's:")
+        .note(format!("The addresses come from this host's {config}, or from the backup's if it has none."))
+        .note("On a host with a new address, first write that file with its own api.address and peerAddress. This prints the backup's:")
         .note(format!("tar -xOzf {COPY}/k0s.tar.gz k0s.yaml"))
         .note("On a new host, the user kube-apiserver must be able to read the files that api.extraArgs names.")
         .on([first], k0s_restore);

@@ -49,6 +49,7 @@ fn run_on(files: &[&str], script: &str) -> String {
     for top in ["/var/", "/etc/", "/home/", "/usr/local/"] {
         script = script.replace(&format!(" {top}"), &format!(" \"$ROOT\"{top}"));
     }
+    assert!(!script.contains(" /"), "a path is outside the test's directory:\n{script}");
     let run = Command::new("sh").args(["-ec", &script]).env("ROOT", root.path()).output().unwrap();
     assert!(run.status.success(), "{run:?}\n{script}");
     String::from_utf8(run.stdout).unwrap()
