@@ -288,10 +288,10 @@ fn openshift(input: &ProcedureInput) -> Vec<Step> {
     ]
 }
 
-/// Moves the manifests to where OpenShift's own scripts do, and waits for the containers to exit.
+/// Moves the manifests away, and waits for the containers to exit.
 fn stop_openshift_pods(names: &str) -> String {
     let (manifest, stopped) =
-        ("/etc/kubernetes/manifests/$pod-pod.yaml", "/home/core/assets/manifests-stopped");
+        ("/etc/kubernetes/manifests/$pod-pod.yaml", "/etc/kubernetes/manifests-stopped");
     format!(
         r#"mkdir -p {stopped}
 for pod in {names}; do

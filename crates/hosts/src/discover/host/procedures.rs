@@ -46,7 +46,7 @@ fn run_on(files: &[&str], script: &str) -> String {
         std::fs::write(path, format!("{line}\n")).unwrap();
     }
     let mut script = script.to_owned();
-    for top in ["/var/", "/etc/", "/home/", "/usr/local/"] {
+    for top in ["/var/", "/etc/", "/usr/local/"] {
         script = script.replace(&format!(" {top}"), &format!(" \"$ROOT\"{top}"));
     }
     assert!(!script.contains(" /"), "a path is outside the test's directory:\n{script}");
