@@ -10,8 +10,8 @@ const TALOS_DATA: &str = "etcd.old/source";
 const MEMBER_HOST: &str = "MEMBER_HOST";
 /// The directories in `manifests` that k0s generates. It creates them before it fills them, and
 /// deletes the objects of an empty one, so they are not set aside with the user's.
-const K0S_STACKS: &str = "api-config autopilot bootstraprbac calico calico_init coredns etcd-member \
-    helm konnectivity kubeproxy kuberouter metrics metricserver windows";
+const K0S_STACKS: &str = "api-config autopilot bootstraprbac calico calico_init coredns etcd \
+    etcd-member helm konnectivity kubeproxy kuberouter metrics metricserver windows";
 /// OpenShift has this script from 4.18, which also changed the restore procedure.
 const DISABLE_ETCD: &str = "/usr/local/bin/disable-etcd.sh";
 const ROOT_ACCESS: &str = "root access to every control plane host";

@@ -162,10 +162,11 @@ fn k0s_is_restored_with_the_hosts_address_and_starts_without_the_users_manifests
         "/etc/k0s/k0s.yaml=own-address",
         "/var/lib/k0s/pki/ca.key=own-ca",
         "/var/lib/k0s/manifests/app/a.yaml=own-app",
+        "/var/lib/k0s/manifests/etcd/a.yaml=own-etcd",
         "/var/lib/k0s/manifests/helm/a.yaml=own-helm",
     ];
     for (files, expected) in [
-        (&host[..], "own-address own-address base-ca own-helm own-app"),
+        (&host[..], "own-address own-address base-ca own-etcd own-helm own-app"),
         (&host[..1], "own-address own-address base-ca base-helm base-app"),
         (&host[..0], "base-address base-address base-ca base-helm base-app"),
     ] {
