@@ -91,8 +91,12 @@ impl Procedure {
     pub fn new(input: &ProcedureInput) -> Self {
         let platform = input.first.platform;
         let name = platform.name();
+        let untested = match platform {
+            Platform::K0s => "releases other than 1.34".to_owned(),
+            _ => format!("{name} itself"),
+        };
         let mut warnings = vec![format!(
-            "This procedure follows the source and documentation of {name}. It has not been run against {name} itself."
+            "This procedure follows the source and documentation of {name}. It has not been run against {untested}."
         )];
         let assumed: Vec<_> =
             input.all().filter(|host| !host.is_inspected).map(|host| &*host.host).collect();
