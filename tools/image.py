@@ -1,10 +1,10 @@
 #!/usr/bin/env python3
 """Makes images as archives, where there is no docker to build them:
 
-    tools/image.py ARCHIVE NAME[,NAME...] --lifeboat BINARY
+    tools/image.py ARCHIVE NAME[,NAME...] --lifeboat BINARY [--licences FILE]
     tools/image.py ARCHIVE NAME[,NAME...] PROGRAM... [--libraries-of BINARY]
 
-The first is that of deploy/docker/Dockerfile: the binary and the machine's CA certificates, the same user and command. The other has the
+The first is that of deploy/docker/Dockerfile: the binary, its licences and CA certificates, the same user and command. The other has the
 programs on its path, with the libraries that they ask for, and does nothing by itself; a busybox brings all its tools.
 --libraries-of adds the libraries of a binary that is copied into the container when it runs.
 """
@@ -69,8 +69,9 @@ def libraries_of(files: list[str]) -> list[str]:
     return sorted(libraries.union(*map(loader_of, files)))
 
 
-def lifeboat(binary):
+def lifeboat(binary, licences):
     yield entry("lifeboat", 0o755, read(binary))
+    yield entry("licences.txt", 0o644, read(licences))
     # The spool and the daemon's state, writable by any user.
     yield from (entry(name, 0o755) for name in (".local", ".local/state"))
     yield from (entry(name, 0o1777) for name in ("tmp", ".local/state/lifeboat"))
@@ -96,11 +97,12 @@ def main():
     parser.add_argument("archive")
     parser.add_argument("names")
     parser.add_argument("--lifeboat")
+    parser.add_argument("--licences", default=os.path.join(os.path.dirname(__file__), "../LICENSE"))
     parser.add_argument("--libraries-of", action="append", default=[])
     parser.add_argument("programs", nargs="*")
     arguments = parser.parse_args()
     if arguments.lifeboat:
-        content = archive(lifeboat(arguments.lifeboat))
+        content = archive(lifeboat(arguments.lifeboat, arguments.licences))
         command = {
             "User": "65532:65532",
             "Entrypoint": ["/lifeboat"],

@@ -70,6 +70,7 @@ check_package() {
     zgrep -q endpoints /usr/share/man/man1/lifeboat-snapshot-save.1.gz
     source /usr/share/bash-completion/completions/lifeboat
     complete -p lifeboat'
+  expect 'it has the licences of its libraries' inside 'grep "^glibc [0-9]" /usr/share/doc/lifeboat/copyright'
   expect 'its user makes a backup' inside '
     install -d -o lifeboat -g lifeboat /var/lib/lifeboat
     runuser -u lifeboat -- lifeboat backup --repo /var/lib/lifeboat/backups --cluster prod --from-file /snapshot.db
@@ -104,6 +105,7 @@ check_image() {
   mount -t proc proc "$root/proc"
   install -m 644 "$snapshot" "$root/snapshot.db"
   expect 'it has CA certificates' test -s "$root/etc/ssl/certs/ca-certificates.crt"
+  expect 'it has the licences of its libraries' grep '^glibc [0-9]' "$root/licences.txt"
   expect 'it makes a backup without a volume' "${run[@]}" backup --repo /tmp/backups --cluster prod --from-file /snapshot.db
   expect 'it verifies that' "${run[@]}" verify --repo /tmp/backups --all
   expect 'it restores that' "${run[@]}" restore --repo /tmp/backups --data-dir /tmp/etcd

@@ -3,7 +3,8 @@
 #   tools/package.sh BINARY FOLDER
 # FOLDER gets a .deb, an .rpm and the archive of a container image, each with its digest beside it. They need dpkg-deb,
 # rpmbuild and python3; one whose tool is missing is left out, and that is said. A binary of another architecture
-# needs qemu-user, because it generates its own man pages and completions.
+# needs qemu-user, because it generates its own man pages and completions. All three include BINARY.licences.txt,
+# which tools/release.sh writes.
 set -euo pipefail
 shopt -s inherit_errexit
 umask 022
@@ -23,6 +24,8 @@ run=("$binary")
 [ "$machine" = "$(uname -m)" ] || run=("qemu-$machine" "$binary")
 version=$("${run[@]}" version | cut -d' ' -f2)
 package_version=${version//-/\~} # so that 1.0.0-rc1 comes before 1.0.0
+licences=$binary.licences.txt
+[ -e "$licences" ] || { say "$licences is missing, so these packages are only for tests"; licences=LICENSE; }
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
@@ -42,7 +45,7 @@ lay_out_files() {
   "${run[@]}" completions zsh | write_file "$share/zsh/$2/_lifeboat"
   "${run[@]}" man-pages "$share/man/man1"
   gzip -9n "$share"/man/man1/*
-  write_file "$share/doc/lifeboat/copyright" <LICENSE
+  write_file "$share/doc/lifeboat/copyright" <"$licences"
   # The runbook must be at hand when nothing else can be reached.
   cp -r --no-preserve=mode README.md CHANGELOG.md SECURITY.md docs "$share/doc/lifeboat"
 }
@@ -69,7 +72,7 @@ build_rpm() {
   mv "$work"/rpmbuild/RPMS/*/*.rpm "$1"
 }
 
-build_image() { tools/image.py "$1" "lifeboat:$version" --lifeboat "$binary"; }
+build_image() { tools/image.py "$1" "lifeboat:$version" --lifeboat "$binary" --licences "$licences"; }
 
 # make_package TOOL FUNCTION NAME
 make_package() {

@@ -36,7 +36,7 @@ for arch in "${architectures[@]}"; do
     arm64) machine=aarch64 ;;
     *) die "unknown architecture ${arch@Q}; use amd64 or arm64" ;;
   esac
-  for name in "lifeboat-$version-linux-$arch"{,.cdx.json} "lifeboat_$version-1_$arch.deb" \
+  for name in "lifeboat-$version-linux-$arch"{,.cdx.json,.licences.txt} "lifeboat_$version-1_$arch.deb" \
     "lifeboat-$version-1.$machine.rpm" "lifeboat-$version-image-$arch.tar"; do
     [ -f "$from/$name" ] || die "$from/$name not found; run tools/release.sh for $arch"
     cp "$from/$name" "$release/"

@@ -38,7 +38,9 @@ def build_stand_ins(built: pathlib.Path):
     for arch, (machine, number) in MACHINES.items():
         binary = built / f"lifeboat-{VERSION}-linux-{arch}"
         binary.write_bytes(b"\x7fELF".ljust(18, b"\0") + number.to_bytes(2, "little"))
-        (built / f"{binary.name}.cdx.json").write_text(output_of("tools/sbom.py", binary, f"{machine}-unknown-linux-gnu", "cc"))
+        target = f"{machine}-unknown-linux-gnu"
+        (built / f"{binary.name}.cdx.json").write_text(output_of("tools/sbom.py", binary, target, "cc"))
+        (built / f"{binary.name}.licences.txt").write_text(output_of("tools/licences.py", target, "cc"))
         output_of("tools/image.py", built / f"lifeboat-{VERSION}-image-{arch}.tar", f"lifeboat:{VERSION}", "--lifeboat", binary)
         for name in (f"lifeboat_{VERSION}-1_{arch}.deb", f"lifeboat-{VERSION}-1.{machine}.rpm"):
             (built / name).write_text(name)
@@ -90,6 +92,11 @@ def check_sbom(release: pathlib.Path, arch: str):
     check({"ring", "zstd-sys", "kube", "glibc", "rust-std"} <= components.keys(), f"{arch}: it lists linked libraries")
     check(not {"testbed", "proptest", "serde_derive", "cc"} & components.keys(), f"{arch}: it omits test and build tools")
     check("purl" in components["ring"] and "purl" not in components["backup"], f"{arch}: only published crates have a purl")
+    licences = (release / f"{binary.name}.licences.txt").read_text()
+    published = [f"\n{one['name']} {one['version']}: " for one in sbom["components"] if "purl" in one]
+    check(all(line in licences for line in published), f"{arch}: the licences list the same libraries")
+    notices = ("GNU LESSER GENERAL PUBLIC LICENSE", "Tokio Contributors", "Meta Platforms")  # the last is in zstd-sys/zstd/
+    check(all(notice in licences for notice in notices), f"{arch}: they have the texts of glibc, crates and bundled code")
 
 
 def check_chart(release: pathlib.Path):

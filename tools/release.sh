@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # Builds the released binary, which needs nothing of the machine it runs on, and says where it is:
 #   tools/release.sh [--binary-only] [--arch amd64|arm64] [FOLDER]     [default: dist]
-# FOLDER gets lifeboat-VERSION-linux-ARCH and its digest beside it, as `sha256sum --check` reads it, and the packages and the
-# container image that tools/package.sh makes of it, and its software bill of materials.
+# FOLDER gets lifeboat-VERSION-linux-ARCH and its licences, each with a digest for `sha256sum --check`. Without --binary-only,
+# it also gets the packages and the container image from tools/package.sh, and the software bill of materials.
 # Another architecture than this machine's needs Rust's target, Debian's cross gcc with its libc6-dev, and qemu-user.
 #
 # The C library is linked in (docs/install.md says what that means). With --target, its flags are for the
@@ -32,6 +32,7 @@ if [ "$target" != "$host" ]; then
   for tool in "$cc" "${emulator[@]}"; do command -v "$tool" >/dev/null || die "building for $arch needs $tool; install it"; done
   export "CARGO_TARGET_${machine^^}_UNKNOWN_LINUX_GNU_LINKER=$cc"
 fi
+command -v python3 >/dev/null || die "python3 is missing; install it"
 version=$(tools/version.sh)
 
 work=$(mktemp -d)
@@ -65,11 +66,14 @@ said=$(run_built --version)
 mkdir -p "$folder"
 name=lifeboat-$version-linux-$arch
 install -m 755 "$built" "$folder/$name"
-(cd "$folder" && sha256sum "$name" >"$name.sha256")
+write_digest() { (cd "$folder" && sha256sum "$1" >"$1.sha256"); }
+write_digest "$name"
+tools/licences.py "$target" "$cc" >"$folder/$name.licences.txt"
+write_digest "$name.licences.txt"
 say "$name, $(stat -c %s "$folder/$name") bytes"
 if $with_packages; then
   tools/package.sh "$folder/$name" "$folder"
   tools/sbom.py "$folder/$name" "$target" "$cc" >"$folder/$name.cdx.json"
-  (cd "$folder" && sha256sum "$name.cdx.json" >"$name.cdx.json.sha256")
+  write_digest "$name.cdx.json"
 fi
 echo "$folder/$name"

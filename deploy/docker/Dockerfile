@@ -15,6 +15,7 @@ COPY --from=files /rootfs/ /
 # CA certificates for public cloud storage. For a private CA, add ca=FILE to the repository URL.
 COPY --from=files /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/ca-certificates.crt
 COPY lifeboat-*-linux-${TARGETARCH} /lifeboat
+COPY lifeboat-*-linux-${TARGETARCH}.licences.txt /licences.txt
 USER 65532:65532
 ENTRYPOINT ["/lifeboat"]
 CMD ["serve", "--config", "/etc/lifeboat/lifeboat.yaml"]
