@@ -16,6 +16,13 @@ mod state {
         std::collections::BTreeMap<(&'static [u8], Vec<u8>), Option<Vec<u8>>>;
 }
 
+// It also calls one function of the crate `backup`, which needs gRPC too.
+extern crate self as backup;
+
+fn describe_member(_: &etcd_schema::Member) -> repository::manifest::Member {
+    unreachable!("only the encoding of a cluster state is fuzzed")
+}
+
 use cluster_state::ClusterState;
 use codec::{Encoding, Identities};
 use content::{BlockContent, BlockDraft};
