@@ -329,7 +329,7 @@ fn a_run_that_has_changed_nothing_is_dropped_and_starts_nothing() {
     scene.hosts[0].write_script(
         shell,
         "#!/bin/dash\n[ \"$*\" = -s ] || exec /bin/sh \"$@\"\nscript=$(cat)\n\
-         case $script in *'recover digest'*) mkdir /run/looked-at 2>/dev/null || exit 1 ;; esac\n\
+         case $script in *lifeboat:zstd*) mkdir /run/looked-at 2>/dev/null || exit 1 ;; esac\n\
          printf '%s\\n' \"$script\" | /bin/sh -s\n",
     );
     scene.run().code_is(1).stderr_has(&["m1", "was discarded"]);
