@@ -79,8 +79,11 @@ fn the_process_that_holds_a_lock_is_named() {
                     .unwrap(),
             );
             let pid = stray.0.id();
-            let has_lock =
-                || scene.shell(&format!("grep -q FLOCK /proc/{pid}/fdinfo/*")).code == Some(0);
+            // The process may also have inherited the lock of another file.
+            let find_lock = format!(
+                r#"grep -q "FLOCK.*:$(stat -c %i m1/member/snap/db) " /proc/{pid}/fdinfo/*"#
+            );
+            let has_lock = || scene.shell(&find_lock).code == Some(0);
             until("the lock", || has_lock().then_some(()), String::new);
             scene.launch(0);
             let finding = scene.diagnose("c.yaml", "data_locked");
