@@ -103,6 +103,11 @@ async fn checks_report_their_results_and_a_drill_that_cannot_run_is_stored_as_fa
     let keyless = result(&world, |result| result.cause == Some(DrillCause::MissingIdentity)).await;
     assert!(keyless.report.is_some(), "{keyless:?}");
 
+    // Kubernetes enforces the Pod Security Standards since 1.23.
+    let version = world.client.apiserver_version().await.unwrap();
+    if version.minor.trim_end_matches('+').parse::<u32>().unwrap() < 23 {
+        return;
+    }
     let level = "pod-security.kubernetes.io/enforce=restricted";
     world.kubectl(&["label", "namespace", &world.namespace, level]);
     let is_admitted = async |spec: Value| {
