@@ -76,6 +76,7 @@ build_image() { tools/image.py "$1" "lifeboat:$version" --lifeboat "$binary" --l
 
 # make_package TOOL FUNCTION NAME
 make_package() {
+  rm -f "$folder/$3"{,.sha256} # from an earlier build
   command -v "$1" >/dev/null || { say "$3 is left out: $1 is not installed"; return; }
   "$2" "$folder/$3"
   (cd "$folder" && sha256sum "$3" >"$3.sha256")

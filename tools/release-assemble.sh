@@ -36,13 +36,19 @@ for arch in "${architectures[@]}"; do
     arm64) machine=aarch64 ;;
     *) die "unknown architecture ${arch@Q}; use amd64 or arm64" ;;
   esac
-  for name in "lifeboat-$version-linux-$arch"{,.cdx.json,.licences.txt} "lifeboat_$version-1_$arch.deb" \
+  binary=lifeboat-$version-linux-$arch
+  for name in "$binary"{,.cdx.json,.licences.txt} "lifeboat_$version-1_$arch.deb" \
     "lifeboat-$version-1.$machine.rpm" "lifeboat-$version-image-$arch.tar"; do
     [ -f "$from/$name" ] || die "$from/$name not found; run tools/release.sh for $arch"
     cp "$from/$name" "$release/"
     (cd "$release" && sha256sum --check --quiet) <"$from/$name.sha256" ||
       die "$from/$name does not match its .sha256 file; copy or build it again"
   done
+  # The SBOM is written after the packages, so it also shows which binary they contain.
+  grep -q "$(cut -c-64 "$from/$binary.sha256")" "$release/$binary.cdx.json" ||
+    die "the packages and the SBOM in $from are from another build than $binary; run tools/release.sh for $arch"
+  grep -q 'GNU LESSER GENERAL PUBLIC LICENSE' "$release/$binary.licences.txt" ||
+    die "$from/$binary.licences.txt lacks the licence of glibc; run tools/release.sh on Debian or Ubuntu"
   images+=("$release/lifeboat-$version-image-$arch.tar")
 done
 

@@ -33,6 +33,10 @@ def output_of(*command) -> str:
 VERSION = output_of("tools/version.sh")
 
 
+def write_digest(file: pathlib.Path):
+    file.with_name(f"{file.name}.sha256").write_text(f"{hashlib.sha256(file.read_bytes()).hexdigest()}  {file.name}\n")
+
+
 def build_stand_ins(built: pathlib.Path):
     built.mkdir()
     for arch, (machine, number) in MACHINES.items():
@@ -45,7 +49,7 @@ def build_stand_ins(built: pathlib.Path):
         for name in (f"lifeboat_{VERSION}-1_{arch}.deb", f"lifeboat-{VERSION}-1.{machine}.rpm"):
             (built / name).write_text(name)
     for file in list(built.iterdir()):
-        (built / f"{file.name}.sha256").write_text(f"{hashlib.sha256(file.read_bytes()).hexdigest()}  {file.name}\n")
+        write_digest(file)
 
 
 def assemble(*arguments, repository=REPOSITORY):
@@ -115,6 +119,11 @@ def check_refusals(built: pathlib.Path, key: pathlib.Path, work: pathlib.Path):
     expect("cannot read the signing key", assemble(tag, work / "no-key", built, to))
     expect("IMAGE_REPOSITORY must be", assemble(tag, key, built, to, repository=f"{REPOSITORY}:latest"))
     expect("already exists", assemble(tag, key, built, built))
+    for suffix, message in ((".licences.txt", "lacks the licence of glibc"), ("", "are from another build")):
+        rebuilt = built / f"lifeboat-{VERSION}-linux-arm64{suffix}"
+        rebuilt.write_text("rebuilt")
+        write_digest(rebuilt)
+        expect(message, assemble(tag, key, built, to))
     package = built / f"lifeboat_{VERSION}-1_arm64.deb"
     package.write_text("damaged")
     expect("does not match", assemble(tag, key, built, to))
