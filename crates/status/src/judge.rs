@@ -72,6 +72,7 @@ pub fn judge(
         drill: evidence.drill,
         last_decryption: evidence.last_decryption,
         notes,
+        fallen: evidence.fallen.clone(),
         ..ClusterStatus::new(Some(cluster.clone()), repository, attention)
     }
 }

@@ -5,6 +5,7 @@ use jiff::Timestamp;
 use repository::{
     BackupId, ClusterName, Manifest,
     drills::{DrillCause, DrillId},
+    listing::FallenRevision,
 };
 use serde::{Serialize, Serializer};
 use strum::IntoStaticStr;
@@ -48,6 +49,9 @@ pub struct ClusterStatus {
     pub attention: Vec<Finding>,
     /// What a recovery depends on besides the repository, and what could not be checked.
     pub notes: Vec<String>,
+    /// The backups that show a fallen revision.
+    #[serde(skip)]
+    pub fallen: Option<FallenRevision>,
 }
 
 /// A cluster that was not judged.
@@ -176,6 +180,8 @@ pub enum FindingKind {
     KeyMissing,
     /// A backup that a recovery needs is encrypted to other recipients than the configured ones.
     KeyMismatch,
+    /// The recovery sheet is for another repository or cluster name than the configured ones.
+    SheetOutdated,
     /// The included files lack a Kubernetes encryption key.
     EncryptionKeyMissing,
     /// This host's last backup lacks a configured or discovered path.
@@ -267,6 +273,7 @@ impl ClusterStatus {
             last_decryption: None,
             attention,
             notes: Vec::new(),
+            fallen: None,
         }
     }
 }

@@ -205,16 +205,19 @@ fn a_cluster_that_started_empty_is_restored_from_its_backup() {
     }
     scene.client().put("kept", "yes");
     let endpoints = scene.endpoints();
-    scene
-        .shell(&format!(
-            "lifeboat backup --repo ./repo --cluster c {endpoints} --command-timeout 60s"
-        ))
-        .ok();
+    let backup =
+        format!("lifeboat backup --repo ./repo --cluster c {endpoints} --command-timeout 60s");
+    scene.shell(&backup).ok();
     scene.kill(0);
     std::fs::remove_dir_all(scene.data_dir(0)).unwrap();
     scene.start_all();
-    scene.cure(&scene.diagnose("c.yaml --repo ./repo --command-timeout 120s", "data_lost"));
+    let arguments = "c.yaml --repo ./repo --command-timeout 120s";
+    scene.diagnose(arguments, "data_lost");
+    // A backup of the empty cluster does not hide the loss, and does not outlast the cure.
+    scene.shell(&backup).ok();
+    scene.cure(&scene.diagnose(arguments, "data_lost"));
     scene.assert_cured();
+    scene.shell(&format!("lifeboat doctor {arguments}")).ok();
     assert_eq!(scene.client().etcdctl(["get", "kept", "--print-value-only"]).stdout, "yes\n");
 
     let unused = Port::take();
