@@ -1,11 +1,11 @@
 //! Compares the repository with this host: its private keys, its files and its disks.
 //!
-//! This is the only part of the judgement that reads local files.
+//! This and `sheet` are the only parts of the judgement that read local files.
 
 use crate::{
     ClusterFacts, Evidence, Expectations, Finding, FindingKind, backups,
     files::{self, StoredKeys},
-    keys,
+    keys, sheet,
 };
 use advice::advise;
 use backup::include::{FileSelection, FilesState, discover_files};
@@ -45,7 +45,7 @@ impl Evidence {
             evidence.check_identities(last, repository, expected);
             evidence.check_files(&facts.listing, last, expected);
             evidence.findings.extend(check_disk(cluster, url));
-            evidence.findings.extend(check_sheet(cluster, repository));
+            evidence.findings.extend(sheet::check(cluster, repository));
         }
         evidence
     }
@@ -241,26 +241,6 @@ fn read_public_keys(repository: &RepositorySettings) -> Result<Vec<String>, Seal
     let keys = settings::read_identities(repository)?.recipients().keys();
     known.insert(files, (digest.finish(), keys.clone()));
     Ok(keys)
-}
-
-/// `init` saves the sheet next to the config file that it includes. Users keep the key that the
-/// sheet names, which no longer works after `recipients` was replaced without `init`.
-fn check_sheet(cluster: &ClusterSettings, repository: &RepositorySettings) -> Option<Finding> {
-    let config = cluster.include.iter().find(|path| path.ends_with("lifeboat/lifeboat.yaml"))?;
-    let file = config.with_file_name("recovery-sheet.txt");
-    let sheet = fs::read_to_string(&file).ok()?;
-    let restored = cluster.history_repository().or(cluster.repositories.first().map(|it| &**it));
-    let is_outdated = sheet.lines().next()?.contains(&format!(" cluster {}. ", cluster.name))
-        && restored == Some(&repository.name)
-        && !repository.recipients.is_empty()
-        && !repository.recipients.iter().any(|key| sheet.contains(key));
-    is_outdated.then(|| {
-        Finding::problem(
-            FindingKind::KeyMismatch,
-            format!("the recovery sheet {file:?} names none of the configured recipients"),
-            advise!("run `lifeboat init`, and copy the new sheet and the key off this host"),
-        )
-    })
 }
 
 fn check_disk(cluster: &ClusterSettings, url: &str) -> Option<Finding> {

@@ -15,7 +15,7 @@
 //! metrics, alerts, hooks and conditions without further code.
 //!
 //! **Invariant:** it writes nothing, decrypts nothing and does not contact etcd.
-//! **Invariant:** except for `host`, the judgement is a pure function of the facts, the
+//! **Invariant:** except for `host` and `sheet`, the judgement is a pure function of the facts, the
 //! expectations and the time.
 
 mod backups;
@@ -30,6 +30,7 @@ mod judge;
 mod keys;
 mod read;
 mod report;
+mod sheet;
 
 #[cfg(test)]
 mod tests;

@@ -57,7 +57,7 @@ impl StatusBoard {
     pub(crate) fn awaits_remedy(&self, cluster: &ClusterName, repository: &str) -> bool {
         use FindingKind::{
             ClusterNameShared, IncludeChanged, IncludeMissing, KeyMismatch, KeyMissing,
-            RevisionFell,
+            RevisionFell, SheetOutdated,
         };
         self.update(cluster, repository, |state| {
             state.verdict.iter().flat_map(|verdict| &verdict.attention).any(|it| {
@@ -70,6 +70,7 @@ impl StatusBoard {
                                 | KeyMismatch
                                 | KeyMissing
                                 | RevisionFell
+                                | SheetOutdated
                         )
             })
         })

@@ -381,22 +381,34 @@ async fn a_drill_that_finds_no_fitting_encryption_key_in_the_backups_is_a_proble
 }
 
 #[tokio::test]
-async fn the_saved_sheet_must_name_a_configured_recipient() {
+async fn the_saved_sheet_must_match_the_config_file() {
     let (stored, etc) = (Stored::new().await, tempfile::tempdir().unwrap());
     let config = etc.path().join("lifeboat/lifeboat.yaml");
     fs::create_dir(config.parent().unwrap()).unwrap();
-    fs::write(&config, "").unwrap();
+    let clusters = [cluster("prod", "disk", ""), cluster("another", "disk", "")].join(", ");
+    fs::write(
+        &config,
+        format!("clusters: [{clusters}]\nrepositories: [{{name: disk, url: /srv}}]"),
+    )
+    .unwrap();
     stored.backup_with(10, &[with_files(&this_host(), json!([config]), &[]), for_key("age1new")]);
-    for (cluster, key, expected) in [
-        ("prod", "age1new", None),
-        ("prod", "age1old", Some("key_mismatch")),
-        ("another", "age1old", None),
+    for (cluster, url, key, expected) in [
+        ("prod", "/srv", "age1new", None),
+        ("prod", "'/srv/?timeout=5'", "age1new", None),
+        ("prod", "/srv", "age1old", Some("key_mismatch")),
+        ("prod", "/srv2", "age1new", Some("sheet_outdated")),
+        ("prod", "'/srv?endpoint=http%3A%2F%2Fold'", "age1new", Some("sheet_outdated")),
+        ("renamed", "/srv", "age1new", Some("sheet_outdated")),
+        ("another", "/srv2", "age1old", None),
     ] {
-        let sheet = format!("# Recovery sheet for the etcd cluster {cluster}. Keep it.\n# {key}");
+        let sheet = format!(
+            "# Recovery sheet for the etcd cluster {cluster}. Keep it.\n# {key}\n\
+             # lifeboat init --yes --repo {url} --cluster {cluster}\n"
+        );
         fs::write(config.with_file_name("recovery-sheet.txt"), sheet).unwrap();
         let include = format!("include: [{config:?}]");
         let findings = stored.host_findings(&include, "recipients: [age1new]").await;
-        assert_eq!(findings, Vec::from_iter(expected), "{cluster} {key}");
+        assert_eq!(findings, Vec::from_iter(expected), "{cluster} {url} {key}");
     }
 }
 
