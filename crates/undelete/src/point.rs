@@ -186,6 +186,17 @@ pub(crate) fn about_unreadable(coverage: &Coverage) -> Option<String> {
     })
 }
 
+/// For keys that were deleted after the latest stored state, and may have changed in between.
+pub(crate) fn about_unstored_changes(timeline: &Timeline) -> String {
+    let time = timeline.until().map(|time| format!(" ({time:.0})")).unwrap_or_default();
+    format!(
+        "the deletion is not stored yet, so any changes between revision {}{time} and the deletion \
+         are missing; with continuous backup, wait for the next upload and repeat the command \
+         (with --replace if you have already restored)",
+        timeline.view().revision()
+    )
+}
+
 struct Search {
     timeline: Timeline,
     /// The deletions that were found, latest first.
@@ -302,6 +313,9 @@ impl Search {
                 "found no deletion of the selection after revision {} (written {}){further}",
                 coverage.oldest, coverage.written
             ));
+        }
+        if group.is_none() && self.pending > 0 && self.is_consulted {
+            warnings.push(about_unstored_changes(&self.timeline));
         }
         warnings.extend(about_unreadable(coverage));
         if group.is_some() && !self.is_consulted {

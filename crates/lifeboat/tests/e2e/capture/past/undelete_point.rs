@@ -148,6 +148,7 @@ fn an_accident_after_the_latest_backup_does_not_resurrect_earlier_deletions() {
     let (revision, warnings) = choose_with(&cluster, "app/", true);
     assert_eq!(revision, latest);
     assert!(warnings.contains("still missing (1): app/old;"), "{warnings}");
+    assert!(warnings.contains(&format!("any changes between revision {latest} (")), "{warnings}");
     assert_eq!(choose_with(&cluster, "app/", false).0, latest);
     // The first run has finished. Then a backup records the accident and that run.
     for key in keys {
