@@ -52,6 +52,7 @@ inside dpkg --install "$work"/packages/*.deb >"$work/dpkg.log"
 with_key first lifeboat init --yes --repo "s3://backups/protect?endpoint=http://$host:8333" >"$work/sheet"
 inside lifeboat status
 say "protected with 3 commands in $((SECONDS - started)) s"
+inside lifeboat drill # with the etcd of the static pod
 cat "$work/sheet"
 mkdir "$work/recovery"
 inside cat /etc/lifeboat/key.txt >"$work/recovery/key.txt"

@@ -141,10 +141,11 @@ fn binary_of_static_pod(bundle: &Path) -> Option<PathBuf> {
         return None;
     }
     let root = bundle.join(config["root"]["path"].as_str()?);
-    ["usr/local/bin/etcd", "usr/bin/etcd"]
-        .map(|it| root.join(it))
-        .into_iter()
-        .find(|it| it.exists())
+    let variables = config["process"]["env"].as_array().into_iter().flatten();
+    let path = variables.filter_map(|it| it.as_str()?.strip_prefix("PATH=")).next_back();
+    let directories =
+        ["/usr/local/bin", "/usr/bin"].into_iter().chain(path.unwrap_or("").split(':'));
+    directories.map(|it| root.join(it.trim_start_matches('/')).join("etcd")).find(|it| it.is_file())
 }
 
 /// Returns true if only root and the current user can change the file at this canonical path.
@@ -166,8 +167,9 @@ mod tests {
     #[test]
     fn only_the_etcd_container_of_a_static_pod_provides_a_binary() {
         let bundle = tempfile::tempdir().unwrap();
-        let binary = bundle.path().join("rootfs/usr/local/bin/etcd");
-        fs::create_dir_all(&binary).unwrap();
+        let binary = bundle.path().join("rootfs/opt/bin/etcd");
+        fs::create_dir_all(binary.parent().unwrap()).unwrap();
+        fs::write(&binary, "").unwrap();
         let (hash, uuid) = ("0a".repeat(16), "5c1f0f0e-7a52-4c3b-9d0e-2f6a8b1c3d4e");
         let slice = |uid: &str| format!("kubepods-burstable-pod{uid}.slice:cri-containerd:1f");
         for (cgroup, name, is_accepted) in [
@@ -179,6 +181,7 @@ mod tests {
         ] {
             let config = serde_json::json!({
                 "root": {"path": "rootfs"},
+                "process": {"env": ["PATH=/bin:/opt/bin"]},
                 "linux": {"cgroupsPath": cgroup},
                 "annotations": {"io.kubernetes.cri.container-name": name},
             });
