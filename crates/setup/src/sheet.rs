@@ -90,8 +90,8 @@ pub(crate) fn render(
 {usage}
 #{key}
 # To restore an earlier time, add --at 'time:2 hours ago'{place_of_flag}.
-# If etcd has restarted with no data, the latest point is empty too: use the --at that the warning
-# suggests, and first run `systemctl stop lifeboat` on every host.
+# If etcd has restarted with no data, first run `systemctl stop lifeboat` on every host. The latest
+# point may then be empty too: check its time and keys with --dry-run, and if so, pass an earlier --at.
 (
 set -e
 

@@ -168,7 +168,8 @@ fn the_recovery_sheet_restores_a_host_that_has_lost_everything() {
     // Without the key, nothing after the first command may run.
     let started = host.active_since("etcd");
     host.try_ssh("sh /srv/sheet").code_is(2);
-    host.ssh("cd /srv && sh sheet --dry-run");
+    let plan = host.try_ssh("cd /srv && sh sheet --dry-run").ok();
+    assert!(plan.stdout.contains("revision") && !plan.stdout.starts_with('{'), "{}", plan.stdout);
     assert_eq!(host.active_since("etcd"), started);
 
     // No backup has this drop-in, so it stays, and keeps etcd on the package's defaults.

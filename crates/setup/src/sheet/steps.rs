@@ -55,7 +55,7 @@ done"#;
 
 const STOP_CONTROL_PLANE: &str = "systemctl stop kubelet
 crictl ps -q --label io.kubernetes.pod.namespace=kube-system \\
-  --name '^(etcd|kube-(apiserver|controller-manager|scheduler))$' | xargs -r crictl stop";
+  --name '^(etcd|kube-(apiserver|controller-manager|scheduler))$' | xargs -r crictl stop >/dev/null";
 
 const WAIT_FOR: &str = r#"wait_for() {
   end=$(($(date +%s) + ${WAIT_SECONDS:-360}))
@@ -146,8 +146,9 @@ impl StepInput<'_> {
 
 # Restore to a temporary directory. The link keeps the revision above that of the old data.
 ln -s {data_dir} "$work/data.old"
+case " $* " in *' --dry-run '*) ;; *) set -- --json "$@" ;; esac
 lifeboat restore {source} \
-  --data-dir "$work/data" --include-to "$work/files" --json "$@" >"$work/result"
+  --data-dir "$work/data" --include-to "$work/files" "$@" >"$work/result"
 [ -d "$work/data" ] || {{ cat "$work/result"; exit; }} # after --dry-run
 {install}
 
