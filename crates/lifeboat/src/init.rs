@@ -1,16 +1,19 @@
 //! `init`: the whole setup on an etcd host.
 
 use crate::{
-    backups::setting,
+    backups::{RepositoryArgs, setting},
     confirm::confirm,
     context::CommandContext,
     interrupt::Interrupt,
     output::{self, Format},
     report::Failure,
+    status::select_sources,
 };
 use codec::Recipients;
 use repository::ClusterName;
+use settings::DEFAULT_FILE;
 use setup::{Change, KEY_FILE, SHEET_FILE, SetupPlan, SetupRequest};
+use status::{StatusOptions, read_status};
 use std::{
     fs::File,
     io::{self, IsTerminal},
@@ -89,7 +92,12 @@ impl InitArgs {
                 stderr_line!("{}", self.describe_plan(&request, &plan));
             }
             self.apply(context, &plan)?;
-            plan.save_sheet()?;
+            if plan.save_sheet()? {
+                stderr_line!("warning: the recovery sheet has changed; replace your copies of it");
+            }
+            if !self.no_service {
+                report_protection(context, &plan.cluster)?;
+            }
         }
         output::print_result(&match context.format {
             Format::Json => output::to_json_line(&InitJson {
@@ -155,12 +163,6 @@ impl InitArgs {
         }
         if self.no_service {
             stderr_line!("warning: there are no backups until you run `lifeboat serve`\n");
-        } else {
-            info_line!(
-                "{} is protected; check it at any time with `lifeboat status`\n\
-                 test a restore with `lifeboat drill`; the config file can also schedule drills\n",
-                plan.cluster
-            );
         }
         Ok(())
     }
@@ -168,7 +170,7 @@ impl InitArgs {
     fn describe_plan(&self, request: &SetupRequest, plan: &SetupPlan) -> String {
         let mut text = format!("Found {}.\n", plan.found);
         if plan.changes.is_empty() {
-            return text + "This host is already set up: nothing to change.\n";
+            return text + "The settings and the service are in place: nothing to change.\n";
         }
         text += "\nPlan:\n";
         for change in &plan.changes {
@@ -187,6 +189,26 @@ impl InitArgs {
         }
         text
     }
+}
+
+/// A working service is not enough: the repository may have problems from before the setup.
+fn report_protection(context: &CommandContext, cluster: &ClusterName) -> Result<(), Failure> {
+    let configured = RepositoryArgs { repo: None, config: Some(DEFAULT_FILE.into()) };
+    let options = StatusOptions { clusters: vec![cluster.clone()], stale_after: None };
+    let report = context
+        .block_on(async { Ok(read_status(select_sources(&configured)?, &options).await) })?;
+    if report.protected {
+        info_line!(
+            "{cluster} is protected; check it at any time with `lifeboat status`\n\
+             test a restore with `lifeboat drill`; the config file can also schedule drills\n"
+        );
+    } else {
+        stderr_line!(
+            "warning: the service is running, but {cluster} is NOT PROTECTED; run `lifeboat status` \
+             for the cause and the remedy\n"
+        );
+    }
+    Ok(())
 }
 
 /// Whether stdout is kept apart from the messages, as in `lifeboat init >sheet`, which saves the

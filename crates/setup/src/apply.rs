@@ -59,12 +59,14 @@ impl SetupPlan {
         applied.map_err(|error| if is_interrupted() { SetupError::Interrupted } else { error })
     }
 
-    /// Writes the recovery sheet, unless its file is up to date.
-    pub fn save_sheet(&self) -> Result<(), SetupError> {
-        if fs::read(SHEET_FILE).is_ok_and(|saved| saved == self.sheet.as_bytes()) {
-            return Ok(());
+    /// Writes the recovery sheet, unless its file is up to date. Returns true if it replaced another.
+    pub fn save_sheet(&self) -> Result<bool, SetupError> {
+        let saved = fs::read(SHEET_FILE).ok();
+        if saved.as_deref() == Some(self.sheet.as_bytes()) {
+            return Ok(false);
         }
-        write(Path::new(SHEET_FILE), self.sheet.as_bytes(), 0o644, &mut Vec::new())
+        write(Path::new(SHEET_FILE), self.sheet.as_bytes(), 0o644, &mut Vec::new())?;
+        Ok(saved.is_some())
     }
 
     async fn make(

@@ -98,7 +98,7 @@ set -e
 {script}
 )
 
-# Once etcd is healthy, check `lifeboat status` on each host. If the service is not running, resume it:
+# Once etcd is healthy, resume backups on each host, and then check `lifeboat status`:
 #      {}
 ",
         header.join("\n"),

@@ -137,6 +137,15 @@ fn existing_backups_are_neither_pruned_nor_hidden_by_an_empty_etcd() {
     assert!(host.ssh("lifeboat list").stdout.lines().count() > 10);
     assert_eq!(host.ssh("ls /etc/lifeboat").stdout, "lifeboat.yaml\nrecovery-sheet.txt\n");
 
+    // The sheet that `init` wrote follows the config file only through another `init`.
+    host.ssh("sed -i 's|/srv/old|/srv/earlier|' /etc/lifeboat/recovery-sheet.txt");
+    let status = host.try_ssh("lifeboat status").code_is(1).stdout;
+    assert!(status.contains("restores from another repository"), "{status}");
+    host.ssh(&init).stderr_has(&["the recovery sheet has changed", "prod is protected"]);
+    // `init` reports the verdict of `status`, although the service has no error.
+    host.ssh("truncate -s 1 \"$(ls -d /srv/old/prod/snapshots/*/ | tail -n 1)\"db.zst*");
+    host.ssh(&init).stderr_has(&["prod is NOT PROTECTED"]);
+
     host.ssh("systemctl stop lifeboat etcd && rm -r /etc/lifeboat /var/lib/etcd/*/member");
     host.ssh("systemctl start etcd");
     host.try_ssh(&init).code_is(5).stderr_has(&["restore it first"]);
