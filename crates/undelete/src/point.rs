@@ -191,8 +191,8 @@ pub(crate) fn about_unstored_changes(timeline: &Timeline) -> String {
     let time = timeline.until().map(|time| format!(" ({time:.0})")).unwrap_or_default();
     format!(
         "the deletion is not stored yet, so any changes between revision {}{time} and the deletion \
-         are missing; with continuous backup, wait for the next upload and repeat the command \
-         (with --replace if you have already restored)",
+         are missing; with continuous backup, repeat this command after the next upload, and \
+         follow its hint if an object differs",
         timeline.view().revision()
     )
 }
