@@ -68,10 +68,69 @@ fn find_loss(seen: &Observations, status: &ClusterStatus, live: Revision) -> Opt
             .evidence([format!("it is at revision {live}, but {point} is at revision {revision}")])
             .cure([
                 Step::manual(
-                    "if you reset or rolled back the cluster on purpose, only take a new backup and check `lifeboat status`",
+                    "if you reset or rolled back the cluster on purpose, only take a new backup, and follow any hint of `lifeboat status`",
                 ),
                 Step::manual("otherwise, stop `lifeboat serve` and any job that runs `backup` or `prune`"),
                 restore,
             ])
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use repository::listing::FallenRevision;
+    use status::{PointSource, RestorablePoint};
+
+    /// The cluster is at revision 100. `fell_from` is the revision of a backup from before a fall.
+    fn observe(latest: i64, age_seconds: i64, fell_from: Option<i64>) -> Observations {
+        let mut seen = Observations::healthy(1);
+        let time = seen.started - SignedDuration::from_secs(age_seconds);
+        let id = |revision: i64| format!("{revision:020}-20260101T000000Z").parse().unwrap();
+        let status = ClusterStatus {
+            cluster: None,
+            repository: "r".to_owned(),
+            protected: true,
+            restorable_until: Some(RestorablePoint {
+                time,
+                revision: Revision(latest),
+                source: PointSource::History,
+            }),
+            last_backup: None,
+            last_verification: None,
+            last_drill: None,
+            drill: None,
+            last_decryption: None,
+            attention: Vec::new(),
+            notes: Vec::new(),
+            fallen: fell_from.map(|revision| FallenRevision {
+                newest: id(1),
+                newest_revision: Revision(1),
+                newest_started: time,
+                highest: id(revision),
+                highest_revision: Revision(revision),
+                highest_started: time,
+            }),
+        };
+        let report = StatusReport {
+            checked_at: time,
+            protected: true,
+            clusters: vec![status],
+            unconfigured: Vec::new(),
+        };
+        seen.backups = Some(BackupFacts { report, command: String::new() });
+        seen
+    }
+
+    #[test]
+    fn data_is_lost_if_settled_history_or_a_backup_from_before_a_fall_is_ahead() {
+        let restore = ["lifeboat recover run c.yaml --backup REPOSITORY_OR_FILE"];
+        observe(100, 600, None).assert_findings("", &[]);
+        observe(101, 5, None).assert_findings("", &[]);
+        observe(101, 600, None).assert_findings("data_lost", &restore);
+        observe(500, 5, Some(500)).assert_findings("data_lost", &restore);
+        observe(100, 5, Some(500))
+            .assert_findings("data_lost", &[])
+            .assert_mentions(&["500-20260101T000000Z", "not `latest`"]);
+    }
 }

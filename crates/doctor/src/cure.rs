@@ -45,10 +45,13 @@ impl Observations {
     pub(crate) fn restore_cluster(&self) -> Step {
         let backup =
             self.invocation.backup_flags.as_deref().unwrap_or("--backup REPOSITORY_OR_FILE");
-        Step::run(
-            "restore the latest backup (see docs/runbook.md)",
-            self.recover_command("run", backup),
-        )
+        let purpose = match self.listed_members() {
+            [_] => {
+                "restore the latest backup with the recovery sheet of `init`, or over SSH (see docs/runbook.md)"
+            }
+            _ => "restore the latest backup (see docs/runbook.md)",
+        };
+        Step::run(purpose, self.recover_command("run", backup))
     }
 
     /// A `lifeboat recover` command. Without a cluster file, it generates one. For a distribution,
