@@ -1,19 +1,18 @@
 //! `init`: the whole setup on an etcd host.
 
 use crate::{
-    backups::{RepositoryArgs, setting},
+    backups::{report_waiting, setting},
     confirm::confirm,
     context::CommandContext,
     interrupt::Interrupt,
     output::{self, Format},
     report::Failure,
-    status::select_sources,
 };
 use codec::Recipients;
 use repository::ClusterName;
-use settings::DEFAULT_FILE;
+use settings::{DEFAULT_FILE, Settings};
 use setup::{Change, KEY_FILE, SHEET_FILE, SetupPlan, SetupRequest};
-use status::{StatusOptions, read_status};
+use status::{StatusOptions, StatusSource, read_status};
 use std::{
     fs::File,
     io::{self, IsTerminal},
@@ -193,10 +192,11 @@ impl InitArgs {
 
 /// A working service is not enough: the repository may have problems from before the setup.
 fn report_protection(context: &CommandContext, cluster: &ClusterName) -> Result<(), Failure> {
-    let configured = RepositoryArgs { repo: None, config: Some(DEFAULT_FILE.into()) };
+    let settings = Settings::load(Path::new(DEFAULT_FILE))?;
+    let sources = (settings.repositories.iter())
+        .map(|repository| StatusSource::configured(&settings, repository, report_waiting()));
     let options = StatusOptions { clusters: vec![cluster.clone()], stale_after: None };
-    let report = context
-        .block_on(async { Ok(read_status(select_sources(&configured)?, &options).await) })?;
+    let report = context.block_on(async { Ok(read_status(sources.collect(), &options).await) })?;
     if report.protected {
         info_line!(
             "{cluster} is protected; check it at any time with `lifeboat status`\n\

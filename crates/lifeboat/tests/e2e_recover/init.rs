@@ -29,6 +29,11 @@ fn reinstall(host: &Host) {
     );
 }
 
+fn list_manifests(host: &Host) -> Vec<serde_json::Value> {
+    let listed = host.ssh("lifeboat list --json").json();
+    listed["backups"].as_array().unwrap().iter().map(|backup| backup["manifest"].clone()).collect()
+}
+
 fn resume_command(sheet: &str) -> &str {
     sheet.trim_end().lines().last().unwrap().trim_start_matches('#')
 }
@@ -80,10 +85,14 @@ fn a_second_host_joins_the_cluster_and_a_second_run_changes_nothing() {
 
     init(second, Identity::Admin, "--yes").code_is(5).stderr_has(&["another key", "--identity"]);
     second.write("/srv/key.txt", first.ssh("cat /etc/lifeboat/key.txt").stdout);
-    let before = first.ssh("lifeboat list").stdout.lines().count();
+    let before = list_manifests(first);
     let joined = init(second, Identity::Admin, "--yes --identity /srv/key.txt --json").ok().json();
     assert_eq!(joined["cluster"], "prod");
-    assert_eq!(second.ssh("lifeboat list").stdout.lines().count(), before + 1);
+    // A scheduled backup may have become due on either host.
+    let mut new = list_manifests(second);
+    new.retain(|manifest| !before.contains(manifest));
+    assert!(new.iter().any(|manifest| manifest["host"] == "h2"), "{new:?}");
+    assert!(new.iter().filter(|it| it["scheduled_for"].is_null()).count() <= 1, "{new:?}");
     second.ssh("lifeboat status");
 
     // The sheet must never name a key file that cannot open the backups.
@@ -142,9 +151,18 @@ fn existing_backups_are_neither_pruned_nor_hidden_by_an_empty_etcd() {
     let status = host.try_ssh("lifeboat status").code_is(1).stdout;
     assert!(status.contains("restores from another repository"), "{status}");
     host.ssh(&init).stderr_has(&["the recovery sheet has changed", "prod is protected"]);
-    // `init` reports the verdict of `status`, although the service has no error.
-    host.ssh("truncate -s 1 \"$(ls -d /srv/old/prod/snapshots/*/ | tail -n 1)\"db.zst*");
-    host.ssh(&init).stderr_has(&["prod is NOT PROTECTED"]);
+
+    // `init` reports the verdict of `status` for all repositories, although the service has no error.
+    let second = format!("  - {{name: second, url: /srv/second, recipients: [{key}]}}\n");
+    let config = host.ssh("cat /etc/lifeboat/lifeboat.yaml").stdout;
+    let config = config.replace("\nrepositories:\n", &format!("\nrepositories:\n{second}"));
+    host.write("/etc/lifeboat/lifeboat.yaml", config.replace("[main]", "[main, second]"));
+    host.ssh(&init).stderr_has(&["prod is protected"]);
+    // The service may take another backup at any time. The date keeps this one the latest.
+    let damaged = "/srv/second/prod/snapshots/00000000000000000011-29990101T000000Z";
+    host.ssh(&format!("mkdir {damaged} && echo x >{damaged}/manifest.json"));
+    let init_main = host.ssh("LIFEBOAT_REPO=/srv/old lifeboat init --yes");
+    init_main.stderr_has(&["nothing to change", "prod is NOT PROTECTED"]);
 
     host.ssh("systemctl stop lifeboat etcd && rm -r /etc/lifeboat /var/lib/etcd/*/member");
     host.ssh("systemctl start etcd");
@@ -159,7 +177,10 @@ fn the_recovery_sheet_restores_a_host_that_has_lost_everything() {
     install(host);
     const ENCRYPTION: &str = "# kind: EncryptionConfiguration\n# - secret: older\n";
     host.write("/etc/etcd/pki/keys.yaml", ENCRYPTION);
-    let init = host.ssh("lifeboat init --yes --repo '/srv/etcd backups'");
+    host.ssh("lifeboat init --yes --no-service --repo '/srv/etcd backups'");
+    // A scheduled backup would leave no history for the base below.
+    host.ssh("sed -i 's/^    schedule: .*/    schedule: 0 0 29 2 */' /etc/lifeboat/lifeboat.yaml");
+    let init = host.ssh("lifeboat init --yes");
     let sheet = init.stderr_has(&["/srv/etcd backups is on etcd's own disk"]).stdout;
     host.write("/srv/sheet", &sheet);
     cluster.client().put("only-in-history", "1");
