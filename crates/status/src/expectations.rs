@@ -27,8 +27,8 @@ pub struct Expectations {
     pub drill: Option<Schedule>,
     /// The paths that the last backup must include.
     pub include: Vec<PathBuf>,
-    /// Whether it must also include the files that this host's control plane needs.
-    pub discovers_files: bool,
+    /// This host's root directory, if the backup must also include its control plane's files.
+    pub discovery_root: Option<PathBuf>,
     /// Whether the Kubernetes encryption keys are known to be outside the backups.
     pub keys_kept_elsewhere: bool,
     /// This host's name, if its config file has the cluster.
@@ -68,7 +68,7 @@ impl Expectations {
             verify: cluster.verify.as_ref().and_then(|verify| verify.schedule().ok()),
             drill: cluster.drill.as_ref().and_then(|drill| drill.schedule().ok()),
             include: cluster.include.clone(),
-            discovers_files: cluster.discovers_files(),
+            discovery_root: cluster.discovers_files().then(|| "/".into()),
             keys_kept_elsewhere: cluster.keys_kept_elsewhere,
             host: Some(this_host()),
             recipients: repository

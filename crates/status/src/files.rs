@@ -28,7 +28,7 @@ pub(crate) fn find_own<'l>(
     // Another config file shows in a path that this one neither lists nor discovers.
     let is_of_other_config = |backup: &Manifest| {
         let mut stored = backup.include.iter().flat_map(|include| &include.paths);
-        !expected.discovers_files
+        expected.discovery_root.is_none()
             && stored.any(|path| expected.include.iter().all(|own| own != Path::new(path)))
             && !list_missing(Some(backup), &expected.include).is_empty()
     };

@@ -88,7 +88,7 @@ impl Evidence {
 
     fn check_files(&mut self, listing: &Listing, last: &ListedBackup, expected: &Expectations) {
         let own = files::find_own(listing, last, expected);
-        let paths = list_host_paths(&expected.include, expected.discovers_files);
+        let paths = list_host_paths(&expected.include, expected.discovery_root.as_deref());
         let missing = files::list_missing(own, &paths);
         let host = expected.host.as_deref().unwrap_or_default();
         let is_this_hosts = own.is_some_and(|own| own.has_files_of(host));
@@ -107,7 +107,7 @@ impl Evidence {
         if let Some(stored) = own.and_then(|own| own.include.as_ref()).filter(|_| is_this_hosts) {
             self.check_links(stored, &paths);
         }
-        if !expected.discovers_files || is_reported {
+        if expected.discovery_root.is_none() || is_reported {
             return;
         }
         let (hosts, members) = (listing.list_host_files().len(), last.manifest.etcd.members.len());
@@ -195,17 +195,18 @@ impl Evidence {
 /// these private keys.
 pub fn digest_host_files(cluster: &ClusterSettings, identities: &[PathBuf]) -> u64 {
     let mut digest = DefaultHasher::new();
-    let paths = list_host_paths(&cluster.include, cluster.discovers_files());
+    let paths =
+        list_host_paths(&cluster.include, cluster.discovers_files().then_some("/".as_ref()));
     FileSelection::new(&paths).ok().hash(&mut digest);
     identities.iter().for_each(|file| fs::read(file).ok().hash(&mut digest));
     digest.finish()
 }
 
 /// The paths that a backup on this host would include.
-fn list_host_paths(include: &[PathBuf], discovers_files: bool) -> Vec<PathBuf> {
+fn list_host_paths(include: &[PathBuf], discovery_root: Option<&Path>) -> Vec<PathBuf> {
     let mut paths: Vec<_> = include.iter().filter(|path| !is_absent(path)).cloned().collect();
-    if discovers_files {
-        paths.extend(discover_files(include, Path::new("/")));
+    if let Some(root) = discovery_root {
+        paths.extend(discover_files(include, root));
     }
     paths
 }

@@ -1,8 +1,8 @@
 //! Mishaps after which the backups must still restore this cluster, or the verdict must change.
 
 use serde_json::Value;
-use std::fs;
-use testbed::{Cluster, Etcd, Security, until};
+use std::{fs, process::Command};
+use testbed::{Cluster, Etcd, Run, Security, Tool, until};
 
 use crate::{Daemon, Settings, lifeboat, listed, minutes_ago, text};
 
@@ -56,6 +56,15 @@ fn another_cluster_with_a_copied_config_file_neither_takes_the_slot_nor_prunes()
     status(1).ok();
 }
 
+/// Runs in its own PID namespace. File discovery would otherwise follow the API servers that other
+/// tests start and stop.
+fn without_other_processes(arguments: &[&str]) -> Command {
+    let mut command =
+        Tool::new("unshare").command(["--map-root-user", "--pid", "--mount-proc", "--kill-child"]);
+    command.arg(env!("CARGO_BIN_EXE_lifeboat")).args(arguments);
+    command
+}
+
 #[test]
 fn a_changed_file_is_stored_without_waiting_for_the_schedule() {
     let (cluster, host) = (start_etcd("production"), tempfile::tempdir().unwrap());
@@ -63,14 +72,19 @@ fn a_changed_file_is_stored_without_waiting_for_the_schedule() {
     fs::write(&key, "old").unwrap();
     let more = format!("include: [{key:?}], include-unencrypted: true, discover-files: true");
     let settings = configure(&cluster, &minutes_ago(60), "FOLDER/disk", &more);
-    let daemon = Daemon::start(&settings);
+    let serve = without_other_processes(&["serve", "--config"]);
+    let daemon = Daemon::start_by(serve, &settings, "http", "log");
     daemon.wait_for_metric(&format!("lifeboat_protected{{{PLACE}}} 1"));
 
     fs::write(host.path().join("next"), "new").unwrap();
     fs::rename(host.path().join("next"), &key).unwrap();
     daemon.wait_for_metric(&format!("lifeboat_backups_total{{{PLACE}}} 2"));
     let file = settings.file();
-    let is_quiet = || lifeboat().run(["status", "-q", "--config", text(&file)]).stdout.is_empty();
+    let is_quiet = || {
+        let status =
+            Run::of(&mut without_other_processes(&["status", "-q", "--config", text(&file)]));
+        status.code == Some(0) && status.stdout.is_empty()
+    };
     until("a status without findings", || is_quiet().then_some(()), || daemon.said());
     let (data, files) = (settings.path("data"), settings.path("files"));
     let flags = ["--config", text(&file), "--data-dir", text(&data), "--include-to", text(&files)];

@@ -10,7 +10,7 @@ use repository::{
     retention::Policy,
 };
 use serde_json::Value;
-use std::{fs, path::PathBuf};
+use std::fs;
 
 impl Stored {
     /// A backup whose manifest has these further fields. Objects are merged one level deep.
@@ -32,7 +32,9 @@ impl Stored {
     async fn on_host(&self, of_cluster: &str, of_repository: &str) -> (Evidence, ClusterStatus) {
         let settings = configure(of_cluster, of_repository);
         let (cluster, repository) = (&settings.clusters[0], &settings.repositories[0]);
-        let expected = Expectations::configured(cluster, repository);
+        let mut expected = Expectations::configured(cluster, repository);
+        // The real root would show the API servers that other tests start and stop.
+        expected.discovery_root = expected.discovery_root.map(|_| self.root.path().join("host"));
         let facts = FactsReader::default().read(&self.repository, &cluster.name, before(0)).await;
         let place = (repository, self.repository.store().url());
         let evidence =
@@ -307,8 +309,7 @@ async fn changed_files_call_for_a_backup_and_a_new_encryption_key_is_a_problem()
     let file = host.path().join("pki/enc.yaml");
     fs::create_dir(file.parent().unwrap()).unwrap();
     fs::write(&file, "none").unwrap();
-    let mut paths: Vec<PathBuf> = vec![file.clone()];
-    paths.extend(backup::include::discover_files(&paths, "/".as_ref()));
+    let paths = [file.clone()];
     let digest = json!({"include": {"tar": {"bytes": 1, "sha256": FilesState::read(&paths).unwrap().sha256}}});
     let settings = format!("include: [{file:?}], discover-files: true");
     let check = async || {
