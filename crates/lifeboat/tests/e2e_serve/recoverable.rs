@@ -43,7 +43,9 @@ fn another_cluster_with_a_copied_config_file_neither_takes_the_slot_nor_prunes()
     assert_eq!(backups.len(), 2);
     let status = |at: usize| lifeboat().run(["status", "--config", text(&settings[at].file())]);
     for at in 0..2 {
-        assert!(status(at).code_is(1).stdout.contains("cluster_name_shared"));
+        // An etcd that started empty looks the same, and confirming it would accept the loss.
+        let report = status(at).code_is(1).stdout;
+        assert!(report.contains("cluster_name_shared") && report.contains("restore it first"));
     }
     let restored = settings[1].path("restored");
     let restore = lifeboat().run(["restore", "--repo", repo, "--data-dir", text(&restored)]);
