@@ -380,6 +380,13 @@ pub enum Warning {
     )]
     StillMissing { missing: Vec<String>, since: String },
     #[error(
+        "the deletion is not stored yet, so any changes between revision {revision}{} and the \
+         deletion are missing; with continuous backup, repeat this command after the next upload, \
+         and follow its hint if an object differs",
+        .time.map(|time| format!(" ({time:.0})")).unwrap_or_default()
+    )]
+    PossiblyOutdated { count: usize, revision: Revision, time: Option<Timestamp> },
+    #[error(
         "{release} is marked as uninstalling at this point, so Helm cannot upgrade it; for its \
          deployed state, run: lifeboat undelete {} -n {}",
         quote(&["helm/", release.name.as_str()].concat()),

@@ -132,6 +132,9 @@ pub async fn choose_view<E: From<InspectError>>(
         }
         let (view, at, reason) = search.open(inspector, chosen).await?;
         let mut state = State::new(view, selection);
+        if let Reason::DeletedAfterLatest(count) = reason {
+            state.warnings.push(warn_of_unstored_changes(&search.timeline, count));
+        }
         let undone = chosen.iter().flat_map(|&at| &search.groups[at].0).filter(|it| !it.is_routine);
         let mut deleted = locate_all(&latest, &lost.unwrap_or_default());
         deleted.extend(undone.filter_map(|it| it.object.clone()));
@@ -187,14 +190,12 @@ pub(crate) fn about_unreadable(coverage: &Coverage) -> Option<String> {
 }
 
 /// For keys that were deleted after the latest stored state, and may have changed in between.
-pub(crate) fn about_unstored_changes(timeline: &Timeline) -> String {
-    let time = timeline.until().map(|time| format!(" ({time:.0})")).unwrap_or_default();
-    format!(
-        "the deletion is not stored yet, so any changes between revision {}{time} and the deletion \
-         are missing; with continuous backup, repeat this command after the next upload, and \
-         follow its hint if an object differs",
-        timeline.view().revision()
-    )
+pub(crate) fn warn_of_unstored_changes(timeline: &Timeline, count: usize) -> Warning {
+    Warning::PossiblyOutdated {
+        count,
+        revision: timeline.view().revision(),
+        time: timeline.until(),
+    }
 }
 
 struct Search {
@@ -313,9 +314,6 @@ impl Search {
                 "found no deletion of the selection after revision {} (written {}){further}",
                 coverage.oldest, coverage.written
             ));
-        }
-        if group.is_none() && self.pending > 0 && self.is_consulted {
-            warnings.push(about_unstored_changes(&self.timeline));
         }
         warnings.extend(about_unreadable(coverage));
         if group.is_some() && !self.is_consulted {

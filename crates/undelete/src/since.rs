@@ -21,7 +21,7 @@ use crate::{
     collect::State,
     error::UndeleteError,
     object::NAMESPACES,
-    point::{MAX_BACKUPS, about_unreadable, about_unstored_changes, is_at_hand, locate_all},
+    point::{MAX_BACKUPS, about_unreadable, is_at_hand, locate_all, warn_of_unstored_changes},
     releases,
 };
 
@@ -79,9 +79,9 @@ pub async fn choose_since<E: From<InspectError> + From<UndeleteError>>(
     match lost {
         Some(keys) if keys.is_empty() => {}
         Some(keys) => {
-            warn(about_unstored_changes(&timeline));
+            let warnings = vec![warn_of_unstored_changes(&timeline, keys.len())];
             let releases = releases::find_removed(&timeline, selection, &locate_all(last, &keys));
-            states.push(State { releases, ..State::of_keys(last.clone(), keys) });
+            states.push(State { releases, warnings, ..State::of_keys(last.clone(), keys) });
         }
         None => warn(format!(
             "the cluster was not consulted, so deletions after revision {} are not undone",

@@ -82,10 +82,11 @@ pub(super) fn describe_restored(
         0 => "Nothing to restore".to_owned(),
         total => format!("Restored {restored} of {total} {noun}"),
     };
-    let (mut missing, mut reduced, mut rejected) = (0, BTreeSet::new(), 0);
+    let (mut missing, mut outdated, mut reduced, mut rejected) = (0, 0, BTreeSet::new(), 0);
     for warning in plan.warnings.iter().chain(later) {
         match warning {
             Warning::StillMissing { missing: names, .. } => missing += names.len(),
+            Warning::PossiblyOutdated { count, .. } => outdated += count,
             Warning::FieldsDropped { objects, .. } => reduced.append(&mut objects.iter().collect()),
             Warning::PodsRejected { .. } => rejected += 1,
             _ => {}
@@ -93,6 +94,7 @@ pub(super) fn describe_restored(
     }
     let counts = [
         ("differing from the deleted object", count_differing(plan)),
+        ("possibly outdated", outdated),
         ("still missing", missing),
         ("skipped", plan.problems().count()),
         ("with dropped fields", reduced.len()),

@@ -91,7 +91,10 @@ fn tls_and_a_user_with_access_to_one_prefix_work() {
         cluster.etcdctl(command.split(' '));
     }
     target.flags.push("--user=app:secret".into());
-    assert!(target.raw("--prefix app/").ok().stdout.contains("Restored 2 of 2"));
+    // The snapshot is from before the deletion, so it cannot show the last values.
+    let last_line = "Restored 2 of 2 keys. Not as before: 2 possibly outdated.\n";
+    let restored = target.raw("--prefix app/").ok();
+    assert!(restored.stdout.ends_with(last_line), "{restored}");
     target.raw("other").code_is(1).stderr_has(&["permission denied"]);
 }
 
