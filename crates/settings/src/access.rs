@@ -103,6 +103,18 @@ impl RepositoryAccess {
     }
 }
 
+/// Returns the URL without its query, and the store options in effect. Those of the query override
+/// the given `options`.
+pub fn split_store_url<'u>(
+    url: &'u str,
+    options: &BTreeMap<String, String>,
+) -> (&'u str, BTreeMap<String, String>) {
+    let (base, query) = url.split_once('?').unwrap_or((url, ""));
+    let mut options = options.clone();
+    options.extend(url::form_urlencoded::parse(query.as_bytes()).into_owned());
+    (base, options)
+}
+
 /// Reads the identities that the settings name, and their passphrase if they need one.
 pub fn read_identities(settings: &RepositorySettings) -> Result<Identities, SealError> {
     let mut identities = Identities::none();

@@ -14,6 +14,12 @@ impl ClusterSettings {
     pub fn history_repository(&self) -> Option<&str> {
         self.history.as_ref()?.repository.as_ref().or(self.repositories.first()).map(String::as_str)
     }
+
+    /// The name of the repository that the recovery sheet restores from: the one with the history,
+    /// or else the first.
+    pub fn recovery_repository(&self) -> Option<&str> {
+        self.history_repository().or(self.repositories.first().map(String::as_str))
+    }
 }
 
 impl HistorySettings {

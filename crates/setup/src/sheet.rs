@@ -30,8 +30,8 @@ pub(crate) fn render(
     live: &LiveCluster,
     environment: &BTreeMap<String, String>,
 ) -> String {
-    let name = cluster.history_repository().unwrap_or(&cluster.repositories[0]);
-    let repository = settings.repository(name).expect("the settings were checked");
+    let repository = cluster.recovery_repository().and_then(|name| settings.repository(name));
+    let repository = repository.expect("the settings were checked");
     let location = Location::of(repository, environment);
     let url = &quote(&location.url);
     let identity = if repository.recipients.is_empty() { "" } else { " --identity key.txt" };

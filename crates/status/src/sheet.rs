@@ -4,7 +4,7 @@
 
 use crate::{Finding, FindingKind};
 use advice::advise;
-use settings::{ClusterSettings, RepositorySettings, Settings};
+use settings::{ClusterSettings, RepositorySettings, Settings, split_store_url};
 use std::{collections::BTreeMap, fs, path::Path};
 
 /// The options that select a server. The others can change without moving the repository.
@@ -12,8 +12,7 @@ const SERVER_OPTIONS: [&str; 2] = ["endpoint", "account"];
 
 /// `init` saves the sheet next to the config file that it includes.
 pub(crate) fn check(cluster: &ClusterSettings, repository: &RepositorySettings) -> Option<Finding> {
-    let restored = cluster.history_repository().or(cluster.repositories.first().map(|it| &**it));
-    if restored != Some(&repository.name) {
+    if cluster.recovery_repository() != Some(&repository.name) {
         return None;
     }
     let config = cluster.include.iter().find(|path| path.ends_with("lifeboat/lifeboat.yaml"))?;
@@ -49,12 +48,11 @@ fn has_cluster(config: &Path, name: &str) -> Option<bool> {
 fn names_other_repository(sheet: &str, repository: &RepositorySettings) -> bool {
     let command = sheet.rsplit_once("lifeboat init --yes --repo ");
     command.and_then(|(_, words)| shlex::Shlex::new(words).next()).is_some_and(|url| {
-        locate(&url, BTreeMap::new()) != locate(&repository.url, repository.options.clone())
+        locate(&url, &BTreeMap::new()) != locate(&repository.url, &repository.options)
     })
 }
 
-fn locate(url: &str, mut options: BTreeMap<String, String>) -> (&str, [Option<String>; 2]) {
-    let (path, query) = url.split_once('?').unwrap_or((url, ""));
-    options.extend(url::form_urlencoded::parse(query.as_bytes()).into_owned());
+fn locate<'u>(url: &'u str, options: &BTreeMap<String, String>) -> (&'u str, [Option<String>; 2]) {
+    let (path, mut options) = split_store_url(url, options);
     (path.trim_end_matches('/'), SERVER_OPTIONS.map(|name| options.remove(name)))
 }

@@ -1,6 +1,6 @@
 //! Where a repository is, in a form that works without this host's config file and environment.
 
-use settings::RepositorySettings;
+use settings::{RepositorySettings, split_store_url};
 use std::collections::BTreeMap;
 
 /// For a URL scheme and a store option, the variables that stand in for it, by precedence.
@@ -31,9 +31,7 @@ impl Location {
         repository: &RepositorySettings,
         environment: &BTreeMap<String, String>,
     ) -> Self {
-        let own = repository.url.split_once('?').map_or("", |(_, query)| query);
-        let mut given = repository.options.clone();
-        given.extend(url::form_urlencoded::parse(own.as_bytes()).into_owned());
+        let (_, mut given) = split_store_url(&repository.url, &repository.options);
         let scheme = repository.url.split_once("://").map_or("", |(scheme, _)| scheme);
         let (mut options, mut variables) = (repository.options.clone(), Vec::new());
         for (of_scheme, option, names) in OPTION_VARIABLES {
