@@ -166,8 +166,13 @@ mod tests {
 
     #[test]
     fn only_the_etcd_container_of_a_static_pod_provides_a_binary() {
+        check_static_pods("usr/local/bin", &[]);
+        check_static_pods("opt/bin", &["PATH=/bin:/opt/bin"]);
+    }
+
+    fn check_static_pods(directory: &str, environment: &[&str]) {
         let bundle = tempfile::tempdir().unwrap();
-        let binary = bundle.path().join("rootfs/opt/bin/etcd");
+        let binary = bundle.path().join("rootfs").join(directory).join("etcd");
         fs::create_dir_all(binary.parent().unwrap()).unwrap();
         fs::write(&binary, "").unwrap();
         let (hash, uuid) = ("0a".repeat(16), "5c1f0f0e-7a52-4c3b-9d0e-2f6a8b1c3d4e");
@@ -181,13 +186,17 @@ mod tests {
         ] {
             let config = serde_json::json!({
                 "root": {"path": "rootfs"},
-                "process": {"env": ["PATH=/bin:/opt/bin"]},
+                "process": {"env": environment},
                 "linux": {"cgroupsPath": cgroup},
                 "annotations": {"io.kubernetes.cri.container-name": name},
             });
             fs::write(bundle.path().join("config.json"), config.to_string()).unwrap();
             let expected = is_accepted.then(|| binary.clone());
-            assert_eq!(binary_of_static_pod(bundle.path()), expected, "{cgroup} {name}");
+            assert_eq!(
+                binary_of_static_pod(bundle.path()),
+                expected,
+                "{directory} {cgroup} {name}"
+            );
         }
     }
 }
