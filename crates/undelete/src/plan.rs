@@ -101,6 +101,16 @@ impl SourcePoint {
         let flag = if self.is_since { "since" } else { "at" };
         format!("lifeboat undelete {target}{namespace} --{flag} {}", quote(&self.at))
     }
+
+    /// The command that overwrites a plain key with its value in this state. There is none if the
+    /// value may be from a later state, or if the key cannot be an argument.
+    pub(crate) fn put_command(&self, key: &[u8]) -> Option<String> {
+        let is_argument = |key: &&str| !key.starts_with('-') && !key.contains(char::is_control);
+        let key = quote(str::from_utf8(key).ok().filter(is_argument)?);
+        let (at, flags) = (quote(&self.at), &self.flags);
+        (!self.is_since)
+            .then(|| format!("lifeboat inspect get {key} --at {at}{flags} | etcdctl put {key}"))
+    }
 }
 
 /// Where an undelete writes.
@@ -386,6 +396,11 @@ pub enum Warning {
         .time.map(|time| format!(" ({time:.0})")).unwrap_or_default()
     )]
     PossiblyOutdated { count: usize, revision: Revision, time: Option<Timestamp> },
+    #[error(
+        "some deletions ({count}) were found by comparing stored states: their time is not exact, \
+         and any changes after the earlier state are missing"
+    )]
+    DeletedInGap { count: usize },
     #[error(
         "{release} is marked as uninstalling at this point, so Helm cannot upgrade it; for its \
          deployed state, run: lifeboat undelete {} -n {}",

@@ -136,6 +136,7 @@ pub async fn choose_view<E: From<InspectError>>(
             state.warnings.push(warn_of_unstored_changes(&search.timeline, count));
         }
         let undone = chosen.iter().flat_map(|&at| &search.groups[at].0).filter(|it| !it.is_routine);
+        state.warnings.extend(warn_of_gaps(undone.clone()));
         let mut deleted = locate_all(&latest, &lost.unwrap_or_default());
         deleted.extend(undone.filter_map(|it| it.object.clone()));
         state.releases = releases::find_removed(&search.timeline, selection, &deleted);
@@ -196,6 +197,11 @@ pub(crate) fn warn_of_unstored_changes(timeline: &Timeline, count: usize) -> War
         revision: timeline.view().revision(),
         time: timeline.until(),
     }
+}
+
+pub(crate) fn warn_of_gaps<'d>(undone: impl IntoIterator<Item = &'d Deletion>) -> Option<Warning> {
+    let count = undone.into_iter().filter(|deletion| deletion.start.is_in_gap).count();
+    (count > 0).then_some(Warning::DeletedInGap { count })
 }
 
 struct Search {

@@ -79,10 +79,15 @@ impl<'v> RawUndelete<'v> {
             catalog,
         };
         let (existing, sealer) = undelete.survey(view, &items, live_keyring).await?;
+        let differing = undelete.find_differing_keys(&items, &existing).await?;
 
         let (mut missing, mut others, mut holds) = (Vec::new(), Vec::new(), Holds::default());
         for item in &items {
             let action = match existing.get(item.kv.key) {
+                Some(_) if differing.contains(item.kv.key) => Action::Differs {
+                    fields: vec!["value".to_owned()],
+                    command: undelete.plan.source.put_command(item.kv.key),
+                },
                 Some(&mod_revision) => undelete.judge_existing(view, item, mod_revision).await?,
                 None => match undelete.read_missing(view, item)? {
                     Ok(creation) => {
@@ -225,6 +230,34 @@ impl<'v> RawUndelete<'v> {
             return Err(EtcdError::OtherCluster { source_uid, live_uid });
         }
         Ok(true)
+    }
+
+    /// The plain keys that were recreated with another value. Those with a lease are omitted,
+    /// because their value belongs to their holder.
+    async fn find_differing_keys(
+        &self,
+        items: &[Item<'v>],
+        existing: &HashMap<&'v [u8], i64>,
+    ) -> Result<HashSet<&'v [u8]>, LiveError> {
+        let plain = items.iter().filter(|it| it.id.is_none() && it.kv.lease == 0).map(|it| it.kv);
+        let written: Vec<_> = plain
+            .filter(|kv| existing.get(kv.key).is_some_and(|it| *it != kv.mod_revision))
+            .collect();
+        let mut differing = HashSet::new();
+        let (Some(first), Some(last)) = (written.first(), written.last()) else {
+            return Ok(differing);
+        };
+        let pages = self.live.etcd.read_range(KeyRange::between(first.key, last.key));
+        live::for_each_key(pages, |live| {
+            if let Ok(at) = written.binary_search_by_key(&&live.key[..], |kv| kv.key)
+                && live.create_revision != written[at].create_revision
+                && live.value != written[at].value
+            {
+                differing.insert(written[at].key);
+            }
+        })
+        .await?;
+        Ok(differing)
     }
 
     async fn judge_existing(

@@ -21,7 +21,10 @@ use crate::{
     collect::State,
     error::UndeleteError,
     object::NAMESPACES,
-    point::{MAX_BACKUPS, about_unreadable, is_at_hand, locate_all, warn_of_unstored_changes},
+    point::{
+        MAX_BACKUPS, about_unreadable, is_at_hand, locate_all, warn_of_gaps,
+        warn_of_unstored_changes,
+    },
     releases,
 };
 
@@ -95,11 +98,8 @@ pub async fn choose_since<E: From<InspectError> + From<UndeleteError>>(
             coverage.oldest, coverage.written
         ));
     }
-    if let count @ 1.. = deletions.iter().filter(|it| it.start.is_in_gap).count() {
-        warn(format!(
-            "some deletions ({count}) were found by comparing backups: their time is not exact, \
-             and changes after the earlier backup are lost"
-        ));
+    if let Some(first) = states.first_mut() {
+        first.warnings.extend(warn_of_gaps(&deletions));
     }
     about_unreadable(coverage).into_iter().for_each(warn);
     if states.is_empty() { Err(UndeleteError::NothingDeleted.into()) } else { Ok(states) }

@@ -86,7 +86,9 @@ pub(super) fn describe_restored(
     for warning in plan.warnings.iter().chain(later) {
         match warning {
             Warning::StillMissing { missing: names, .. } => missing += names.len(),
-            Warning::PossiblyOutdated { count, .. } => outdated += count,
+            Warning::PossiblyOutdated { count, .. } | Warning::DeletedInGap { count } => {
+                outdated += count;
+            }
             Warning::FieldsDropped { objects, .. } => reduced.append(&mut objects.iter().collect()),
             Warning::PodsRejected { .. } => rejected += 1,
             _ => {}

@@ -19,7 +19,7 @@ fn missing_keys_are_created_and_existing_ones_are_kept() {
 
     let revision = cluster.revision();
     let plan = target.raw("--prefix app/ --dry-run").ok();
-    assert!(plan.stdout.contains("304 to create, 1 left alone"), "{}", plan.stdout);
+    assert!(plan.stdout.contains("304 to create, 1 differing"), "{}", plan.stdout);
     assert!(plan.stdout.contains("keys (304)") && plan.stdout.lines().count() < 10, "{plan}");
     assert!(!plan.stdout.contains('\x1b'));
     assert_ne!(target.run("undelete --raw --from s.db --prefix app/").code, Some(0));

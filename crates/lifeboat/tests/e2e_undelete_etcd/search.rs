@@ -29,6 +29,45 @@ fn list_deleted(target: &Target) -> Vec<Value> {
 }
 
 #[test]
+fn the_last_line_reports_a_value_that_may_not_be_the_deleted_one() {
+    let (cluster, target) = Target::start(&[]);
+    let undelete = |flags: &str| {
+        target.run(&format!("undelete --raw --yes {REPOSITORY} --prefix /app/{flags}")).ok().stdout
+    };
+    let delete = |value| {
+        cluster.put("/app/it's", value);
+        cluster.etcdctl(["del", "/app/it's"]);
+    };
+    let outdated = "Restored 1 of 1 keys. Not as before: 1 possibly outdated.\n";
+    cluster.put("/app/it's", "first");
+    back_up(&cluster, &target);
+    delete("second");
+    assert!(undelete("").ends_with(outdated));
+
+    // Once the deletion is stored, a repetition finds the last value, and its command reads that.
+    target.run(&format!("backup --unencrypted {REPOSITORY}")).ok();
+    let repeated = undelete("");
+    assert!(
+        repeated.ends_with("Not as before: 1 differing from the deleted object.\n"),
+        "{repeated}"
+    );
+    let command = repeated.split("to replace it: ").nth(1).unwrap().lines().next().unwrap();
+    let put = bash(&target, &format!(r#"etcdctl() {{ read -r v; echo "$* $v"; }}; {command}"#));
+    assert_eq!(put.ok().stdout, "put /app/it's second\n");
+
+    // A compaction hides the change before this deletion.
+    let since = format!(" --since revision:{}", cluster.revision());
+    delete("third");
+    cluster.put("other", "value");
+    back_up(&cluster, &target);
+    for flags in ["", &since] {
+        let restored = undelete(flags);
+        assert!(restored.ends_with(outdated), "{restored}");
+        cluster.etcdctl(["del", "/app/it's"]);
+    }
+}
+
+#[test]
 fn a_recreated_key_does_not_hide_an_earlier_deletion() {
     let (cluster, target) = Target::start(&[]);
     for key in ["/app/state", "/app/data/1", "/app/data/2"] {
