@@ -47,7 +47,7 @@ impl SharedName {
         let Self { latest, other, .. } = self;
         let (namespace, name) = (schedule.namespace().unwrap_or_default(), schedule.name_any());
         format!(
-            "backups {other} and {latest} of {:?} come from different clusters, so nothing is pruned and a restore may choose the wrong one; if etcd has lost its data, restore it first, from a backup before the loss; otherwise give each cluster its own cluster.name; then, or if this cluster replaces the other, let retention prune all existing backups as this cluster's: kubectl -n {namespace} annotate etcdbackupschedule {name} {ADOPT_ANNOTATION}={latest} --overwrite",
+            "backups {other} and {latest} of {:?} come from different clusters, so nothing is pruned and a restore may choose the wrong one; if etcd has lost its data, restore it first, from the last point before the loss; otherwise give each cluster its own cluster.name; then, or if this cluster replaces the other, let retention prune all existing backups as this cluster's: kubectl -n {namespace} annotate etcdbackupschedule {name} {ADOPT_ANNOTATION}={latest} --overwrite",
             schedule.spec.template.spec.cluster.name
         )
     }

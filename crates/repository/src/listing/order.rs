@@ -75,8 +75,9 @@ impl FallenRevision {
     /// What to do about it.
     pub fn advice(&self) -> Advice {
         advise!(
-            "check whether etcd lost data, and restore the earlier backup if so; if the cluster \
-             was reinitialised or rolled back on purpose, record its first backup since then: \
+            "check whether etcd lost data; if so, stop the backups and restore the last point before \
+             the loss, which history may have after the earlier backup; if the cluster was \
+             reinitialised or rolled back on purpose, record its first backup since then: \
              `lifeboat prune --first-after-reset BACKUP`"
         )
     }

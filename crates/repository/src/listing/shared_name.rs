@@ -72,9 +72,9 @@ impl SharedName {
     /// What to do about it.
     pub fn advice(&self) -> Advice {
         advise!(
-            "if etcd has lost its data, restore it first, from a backup before the loss and not \
-             from `latest`; otherwise give each cluster its own name; then, or if this cluster \
-             replaces the other, take a backup of it and pass that to \
+            "if etcd has lost its data, restore it first, from the last backup or history \
+             before the loss and not from `latest`; otherwise give each cluster its own name; then, \
+             or if this cluster replaces the other, take a backup of it and pass that to \
              `lifeboat prune --first-after-reset BACKUP`"
         )
     }
