@@ -101,16 +101,6 @@ impl SourcePoint {
         let flag = if self.is_since { "since" } else { "at" };
         format!("lifeboat undelete {target}{namespace} --{flag} {}", quote(&self.at))
     }
-
-    /// The command that overwrites a plain key with its value in this state. There is none if the
-    /// value may be from a later state, or if the key cannot be an argument.
-    pub(crate) fn put_command(&self, key: &[u8]) -> Option<String> {
-        let is_argument = |key: &&str| !key.starts_with('-') && !key.contains(char::is_control);
-        let key = quote(str::from_utf8(key).ok().filter(is_argument)?);
-        let (at, flags) = (quote(&self.at), &self.flags);
-        (!self.is_since)
-            .then(|| format!("lifeboat inspect get {key} --at {at}{flags} | etcdctl put {key}"))
-    }
 }
 
 /// Where an undelete writes.
@@ -392,7 +382,7 @@ pub enum Warning {
     #[error(
         "the deletion is not stored yet, so any changes between revision {revision}{} and the \
          deletion are missing; with continuous backup, repeat this command after the next upload, \
-         and follow its hint if an object differs",
+         and replace what it lists as `differs`",
         .time.map(|time| format!(" ({time:.0})")).unwrap_or_default()
     )]
     PossiblyOutdated { count: usize, revision: Revision, time: Option<Timestamp> },

@@ -14,6 +14,7 @@ pub(crate) mod write;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap, HashSet};
 
+use advice::quote;
 use etcd_live::{Connection, KeyRange, LiveError, Refusal};
 use etcd_schema::KeyValue;
 use inspect::{InspectError, ObjectError, Release, View};
@@ -86,7 +87,7 @@ impl<'v> RawUndelete<'v> {
             let action = match existing.get(item.kv.key) {
                 Some(_) if differing.contains(item.kv.key) => Action::Differs {
                     fields: vec!["value".to_owned()],
-                    command: undelete.plan.source.put_command(item.kv.key),
+                    command: undelete.format_put_command(&item.kv),
                 },
                 Some(&mod_revision) => undelete.judge_existing(view, item, mod_revision).await?,
                 None => match undelete.read_missing(view, item)? {
@@ -232,14 +233,13 @@ impl<'v> RawUndelete<'v> {
         Ok(true)
     }
 
-    /// The plain keys that were recreated with another value. Those with a lease are omitted,
-    /// because their value belongs to their holder.
+    /// The plain keys that were recreated with another value.
     async fn find_differing_keys(
         &self,
         items: &[Item<'v>],
         existing: &HashMap<&'v [u8], i64>,
     ) -> Result<HashSet<&'v [u8]>, LiveError> {
-        let plain = items.iter().filter(|it| it.id.is_none() && it.kv.lease == 0).map(|it| it.kv);
+        let plain = items.iter().filter(|it| it.id.is_none()).map(|it| it.kv);
         let written: Vec<_> = plain
             .filter(|kv| existing.get(kv.key).is_some_and(|it| *it != kv.mod_revision))
             .collect();
@@ -258,6 +258,23 @@ impl<'v> RawUndelete<'v> {
         })
         .await?;
         Ok(differing)
+    }
+
+    /// The command that overwrites a plain key with its stored value. There is none if the value may
+    /// be from a later state, if the key would lose its lease, or if etcdctl cannot accept
+    /// the key or the value.
+    fn format_put_command(&self, stored: &KeyValue<'_>) -> Option<String> {
+        let SourcePoint { at, flags, is_since, .. } = &self.plan.source;
+        if *is_since || stored.lease != 0 || stored.value.is_empty() {
+            return None;
+        }
+        let is_argument = |key: &&str| !key.starts_with('-') && !key.contains(char::is_control);
+        let key = quote(str::from_utf8(stored.key).ok().filter(is_argument)?);
+        // The variable may be set to another cluster, and etcdctl rejects a flag next to it.
+        let (at, endpoint) = (quote(at), quote(&self.live.etcd.endpoint().to_string()));
+        Some(format!(
+            "lifeboat inspect get {key} --at {at}{flags} | ETCDCTL_ENDPOINTS={endpoint} etcdctl put {key}"
+        ))
     }
 
     async fn judge_existing(

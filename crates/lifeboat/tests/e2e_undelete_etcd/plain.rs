@@ -70,6 +70,11 @@ fn a_key_returns_only_with_its_lease() {
     assert_eq!(format!("{:016x}", target.get("lock/alive").unwrap().lease), alive);
     target.raw("lock/revoked").code_is(5).stderr_has(&["lease", "inspect get"]);
     assert_eq!(target.get("lock/revoked"), None);
+
+    // Another value is reported, but without a command that would detach the key from its lease.
+    cluster.etcdctl(["put", "lock/alive", "c", "--lease", &alive]);
+    let plan = target.raw("lock/alive").ok().stdout;
+    assert!(plan.contains("1 differing") && !plan.contains("etcdctl"), "{plan}");
 }
 
 #[test]

@@ -52,8 +52,11 @@ fn the_last_line_reports_a_value_that_may_not_be_the_deleted_one() {
         "{repeated}"
     );
     let command = repeated.split("to replace it: ").nth(1).unwrap().lines().next().unwrap();
-    let put = bash(&target, &format!(r#"etcdctl() {{ read -r v; echo "$* $v"; }}; {command}"#));
-    assert_eq!(put.ok().stdout, "put /app/it's second\n");
+    let put = bash(
+        &target,
+        &format!(r#"etcdctl() {{ read -r v; echo "$ETCDCTL_ENDPOINTS $* $v"; }}; {command}"#),
+    );
+    assert_eq!(put.ok().stdout, format!("{} put /app/it's second\n", cluster.client_url(0)));
 
     // A compaction hides the change before this deletion.
     let since = format!(" --since revision:{}", cluster.revision());
