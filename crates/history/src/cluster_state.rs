@@ -55,7 +55,7 @@ impl ClusterState {
     }
 
     /// Empty if the members are unknown. Earlier releases recorded a gRPC proxy as member 0.
-    fn parse_members(&self) -> Vec<Member> {
+    pub(crate) fn parse_members(&self) -> Vec<Member> {
         let members = self.members.iter().filter_map(|json| Member::parse(json).ok());
         members.filter(|member| member.id.0 != 0).collect()
     }

@@ -26,6 +26,7 @@ mod key_loss;
 mod key_search;
 mod key_trend;
 mod mark;
+mod members;
 mod missing;
 mod other_timelines;
 mod partial_choice;

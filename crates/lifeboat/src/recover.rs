@@ -7,6 +7,7 @@ mod backup;
 mod confirm;
 mod discover;
 mod last_drill;
+mod left_out;
 mod next_commands;
 mod plan;
 mod platform;

@@ -3,7 +3,11 @@
 //! The operator's machine may not reach the client URLs, and certificates stay on their hosts, so each host asks its own member. The
 //! question and the answer are JSON on standard input and output.
 
-use crate::{build::BuiltData, rescue::DataDirContents};
+use crate::{
+    build::BuiltData,
+    left_out::{PeerAnswer, PeerQuestion},
+    rescue::DataDirContents,
+};
 use etcd_live::{AlarmKind, DataHash};
 use etcd_schema::{ClusterId, MemberId};
 use hosts::spec::{CLIENT_PORT, ClientCertificates, ResolvedHost};
@@ -53,6 +57,9 @@ pub struct AgentQuestion {
     /// The folder of the write-ahead log, if it is not in the data directory.
     #[serde(default)]
     pub wal_dir: Option<PathBuf>,
+    /// A question about other members. The host's own member is then not queried.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub peers: Option<PeerQuestion>,
 }
 
 /// A test write that proves that the cluster takes writes.
@@ -151,6 +158,9 @@ pub struct AgentAnswer {
     pub old_revision: Option<Revision>,
     /// What the data directory of a member holds that is not healthy.
     pub held: Option<DataDirContents>,
+    /// The response to [`AgentQuestion::peers`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub peers: Option<PeerAnswer>,
 }
 
 impl AgentAnswer {

@@ -10,6 +10,7 @@
 //! | --- | --- |
 //! | `survey`, `agent` | the state of hosts and members; the agent queries etcd on its own host |
 //! | `guard`, `selection`, `source` | whether the cluster may be stopped, and what is restored |
+//! | `left_out` | whether the members that a recovery leaves out have quorum |
 //! | `plan`, `steps`, `runbook` | the run as data, as shell scripts, and as printed text |
 //! | `run`, `journal` | execution, resume, rollback and commit, and their record |
 //! | `rescue`, `replace` | recovery from a member's data, and replacement of one member |
@@ -27,6 +28,7 @@ mod claim;
 mod comparison;
 mod guard;
 mod journal;
+mod left_out;
 mod lineage;
 mod old_data;
 mod plan;
@@ -54,6 +56,7 @@ pub use journal::{
     ClusterLock, FindRunError, Journal, JournalError, JournalLine, JournalLineKind, RunState,
     RunStore, StepTime,
 };
+pub use left_out::{LeftOut, MemberList, SplitRisk, StoredMembers};
 pub use old_data::find_old_data_floor;
 pub use plan::{
     AgentProgram, ChosenBackup, HeldHosts, PreflightFindings, PullSettings, RecoveryPlan,

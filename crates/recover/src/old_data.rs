@@ -15,8 +15,16 @@ use std::{
 /// A directory with one data directory for each member is searched in the same way. Only the
 /// databases are read, because the bump's margin covers the few further writes in a WAL.
 pub fn find_old_data_floor(data_dir: &Path) -> Option<RevisionFloor> {
-    let data_dir = std::path::absolute(data_dir).ok()?;
-    let roots = list_related(data_dir.parent()?, &data_dir.file_name()?.to_string_lossy());
+    list_databases(data_dir).iter().filter_map(|database| read_floor(database)).max()
+}
+
+/// The databases in `data_dir` and its renamed forms.
+pub(crate) fn list_databases(data_dir: &Path) -> Vec<PathBuf> {
+    let data_dir = std::path::absolute(data_dir).unwrap_or_default();
+    let Some((parent, name)) = data_dir.parent().zip(data_dir.file_name()) else {
+        return Vec::new();
+    };
+    let roots = list_related(parent, &name.to_string_lossy());
     let dirs = roots.into_iter().flat_map(|root| list(&root).into_iter().chain([root]));
     let members = dirs.flat_map(|dir| list_related(&dir, "member").into_iter().chain([dir]));
     let mut snaps: Vec<_> = members.flat_map(|member| list_related(&member, "snap")).collect();
@@ -24,11 +32,11 @@ pub fn find_old_data_floor(data_dir: &Path) -> Option<RevisionFloor> {
     snaps.dedup();
     // If `snap` is a mount point, its files are set aside in a subdirectory.
     let places = snaps.into_iter().flat_map(|snap| list(&snap).into_iter().chain([snap]));
-    places.filter_map(|place| read_floor(&place.join("db"))).max()
+    places.map(|place| place.join("db")).filter(|database| database.is_file()).collect()
 }
 
 fn read_floor(database: &Path) -> Option<RevisionFloor> {
-    if !database.is_file() || is_unstarted_restore(database) == Some(true) {
+    if is_unstarted_restore(database) == Some(true) {
         return None;
     }
     let revision = DataLineage::read_from_file(database)?.revision?;

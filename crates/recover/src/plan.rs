@@ -91,6 +91,9 @@ pub struct ChosenBackup {
     pub revision: Option<Revision>,
     /// Member ids of the cluster that the backup was made of, as far as the backup lists them.
     pub members: BTreeSet<MemberId>,
+    /// The repository's member lists, which show the members that a recovery leaves out.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub member_lists: Option<crate::StoredMembers>,
     /// When the backup was begun, or until when history tells the same state. Later writes are not in it.
     pub taken: Option<Timestamp>,
     /// The date of the snapshot file, if nothing else tells its age. A copied file may have the date of the copy.
@@ -397,6 +400,7 @@ hosts:
             made: "2026-11-22T16:00:00Z".parse().unwrap(),
             token: "lifeboat-20261122t160000-12ab".to_owned(),
             backup: ChosenBackup {
+                member_lists: None,
                 from: "s3://backups/etcd".to_owned(),
                 cluster: Some("prod".to_owned()),
                 name: Some("00000000000000000100-20261122T150000Z".to_owned()),

@@ -69,6 +69,8 @@ pub struct HostReport {
     pub installations: Vec<Installation>,
     /// The services that use etcd, in the order in which they are stopped and started.
     pub clients: Vec<ClientService>,
+    /// The `--etcd-servers` of its API server.
+    pub etcd_servers: Vec<String>,
     /// What the user must know.
     pub findings: Vec<Finding>,
     /// What the next visit must ask for, such as `file /etc/etcd.yml`.
@@ -151,6 +153,7 @@ pub fn examine_host(host: &str, inventory: &HostInventory) -> HostReport {
     }
     platforms::add_other_installations(inventory, &files, &mut report);
     report.clients = clients::find_clients(inventory);
+    report.etcd_servers = clients::list_etcd_servers(inventory);
     report.requests = files.into_requests();
     report
 }

@@ -1,6 +1,7 @@
 //! Which backup a cluster is brought back from, and how it is read.
 
 use super::{
+    left_out::LeftOutArgs,
     next_commands::NextCommands,
     point::{HeldPoint, hold_against_pruning, resolve_point},
     rescue::{RescueArgs, explain_member_data, offer_member_data},
@@ -98,6 +99,9 @@ pub(super) struct BackupArgs {
     pull_identity: Option<PathBuf>,
 
     #[command(flatten)]
+    pub(super) left_out: LeftOutArgs,
+
+    #[command(flatten)]
     encryption: EncryptionArgs,
 
     #[command(flatten)]
@@ -154,6 +158,16 @@ impl BackupSource {
             source: format!("the backup {}", manifest.id),
             members: members.collect(),
         })
+    }
+
+    /// Reads the store, so it must precede [`BackupArgs::start_prefetch`].
+    fn with_member_lists(mut self, context: &CommandContext) -> Result<Self, Failure> {
+        let Some(point) = self.point.in_repository() else { return Ok(self) };
+        let lists = self.chosen.member_lists.get_or_insert_default();
+        if let Err(error) = context.block_on(async { Ok(lists.read(point).await) })? {
+            stderr_line!("warning: cannot search all backups and history for members: {error}");
+        }
+        Ok(self)
     }
 
     pub(super) fn hold_against_pruning(&self) -> Option<HeldPoint> {
@@ -229,7 +243,7 @@ impl BackupArgs {
     ) -> Result<Option<BackupSource>, Failure> {
         self.rescue.check_member_in_spec(spec)?;
         match (self.find_backup(context, spec), self.rescue.is_requested()) {
-            (Ok(source), _) => Ok(Some(source)),
+            (Ok(source), _) => source.with_member_lists(context).map(Some),
             (Err(failure), true) => {
                 stderr_line!("no backup to compare with: {}", failure.error);
                 Ok(None)

@@ -141,6 +141,8 @@ impl PlanArgs {
                 stderr_line!("help: {cure}");
             }
         }
+        let fleet = asks.then(|| self.patience.connect(&plan.spec)).transpose()?;
+        self.backup.left_out.check_printed(&plan, fleet)?;
         check_plan(&plan, &self.cluster)?;
         if serving.is_none() && !self.as_shell {
             let flags = [

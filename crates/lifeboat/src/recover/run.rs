@@ -140,6 +140,7 @@ impl RunArgs {
         plan.by = Some(runs.current_holder()?);
         self.backup.add_undone(context, &mut plan, source.as_ref(), !self.yes, Some(interrupt))?;
         stderr_text!("{}", render_summary(&plan, Timestamp::now()));
+        self.backup.left_out.check(&plan, fleet, interrupt)?;
         check_plan(&plan, &self.cluster)?;
         let surveyed_in = begun.elapsed();
         confirm_by_name(&plan, "continue", self.yes, interrupt)?;
@@ -155,6 +156,7 @@ impl RunArgs {
         next: &NextCommands,
         interrupt: &Interrupt,
     ) -> Result<(), Failure> {
+        self.backup.left_out.check_resumed(run, interrupt)?;
         let Some(answers) = unless_interrupted(interrupt, run.survey_if_unchanged())? else {
             return Ok(());
         };

@@ -14,6 +14,7 @@ mod history;
 mod init;
 mod killed;
 mod kubelet;
+mod left_out;
 mod lost_hosts;
 mod new_hosts;
 mod pull;

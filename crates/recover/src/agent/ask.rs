@@ -21,6 +21,9 @@ const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
 impl AgentQuestion {
     /// Asks the member until it is healthy or the time of the question is up.
     pub async fn answer(&self) -> AgentAnswer {
+        if let Some(peers) = &self.peers {
+            return AgentAnswer { peers: Some(peers.answer(self).await), ..AgentAnswer::default() };
+        }
         let mut answer = self.ask_member().await;
         if !answer.healthy {
             let (data_dir, wal_dir) = (self.data_dir.as_deref(), self.wal_dir.as_deref());
@@ -100,7 +103,7 @@ impl AgentQuestion {
         Ok(())
     }
 
-    async fn connect(&self, denied: &mut bool) -> Result<Connection, String> {
+    pub(crate) async fn connect(&self, denied: &mut bool) -> Result<Connection, String> {
         let connector = Connector::new(self.connect_options()?).map_err(in_one_line)?;
         let mut failed = String::new();
         for url in &self.endpoints {

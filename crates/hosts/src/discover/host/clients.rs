@@ -31,6 +31,12 @@ pub(super) fn find_clients(inventory: &HostInventory) -> Vec<ClientService> {
     clients
 }
 
+pub(super) fn list_etcd_servers(inventory: &HostInventory) -> Vec<String> {
+    let mut flags = inventory.kubernetes_programs.iter().flat_map(|(_, flags)| flags.lines());
+    let urls = flags.find_map(|flag| flag.strip_prefix("--etcd-servers")).unwrap_or_default();
+    urls.split(['=', ' ', ',', '\'']).filter(|url| url.contains("://")).map(str::to_owned).collect()
+}
+
 /// Whether a container of the manifest runs the program of that name.
 fn runs_program(flags: &str, name: &str) -> bool {
     flags.lines().any(|line| line.strip_prefix("program=") == Some(name))

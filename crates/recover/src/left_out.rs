@@ -1,0 +1,162 @@
+//! Prevents a split brain: no recovery starts a new cluster while the members that it leaves out
+//! have quorum.
+//!
+//! Member lists come from the repository and the hosts. The recovered hosts probe every listed
+//! member that the plan lacks, and [`LeftOut::judge`] decides. A member is identified by the host
+//! and port of its peer URLs, because k3s renames its members.
+
+mod on_host;
+mod search;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use on_host::{PeerAnswer, PeerQuestion};
+pub use search::StoredMembers;
+
+use etcd_schema::{Member, MemberId};
+use hosts::{discover::host_of_url, platform::Platform};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The members of a cluster according to one source, which may be out of date.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MemberList {
+    /// Where the list was found, for messages.
+    pub source: String,
+    /// The members. Only their peer URLs are always known.
+    pub members: Vec<Member>,
+}
+
+/// The state of a left-out member, as a recovered host sees it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Probe {
+    /// Whether its peer URL is another address of a recovered member.
+    is_included: bool,
+    /// Whether its peer port accepts connections.
+    is_open: bool,
+    /// Whether it served a linearizable read.
+    has_quorum: bool,
+    /// The members that it lists. Empty if it cannot be queried.
+    members: Vec<Member>,
+}
+
+/// Everything that is known about the members that a plan leaves out.
+#[derive(Debug, Default)]
+pub struct LeftOut {
+    /// The peer addresses of the members that the run stops or starts.
+    included: BTreeSet<String>,
+    lists: Vec<MemberList>,
+    /// By peer address.
+    probes: BTreeMap<String, Probe>,
+    /// The distribution that runs etcd on the hosts.
+    pub platform: Option<Platform>,
+}
+
+/// What the left-out members of one list mean for a recovery, the least serious first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum SplitRisk {
+    /// They are too few for a quorum.
+    Minority,
+    /// They run, but none of the recovered members is of their cluster, as in a rehearsal.
+    Separate,
+    /// They are enough for a quorum, but too few of them were reached.
+    Unreached,
+    /// Enough of them run for a quorum, but they did not confirm a recovered member as theirs.
+    Running,
+    /// They have quorum, and list a recovered member.
+    Serving,
+}
+
+impl LeftOut {
+    /// Returns the most serious risk with its left-out members, or `None` if none is left out.
+    /// A member on an `unrelated` host counts only if a running cluster confirms it.
+    pub fn judge(&self, unrelated: &[String]) -> Option<(SplitRisk, MemberList)> {
+        let live = self.probes.values().filter_map(|probe| self.judge_live(probe, unrelated));
+        let recorded = self.lists.iter().filter_map(|list| self.judge_recorded(list, unrelated));
+        live.chain(recorded).rev().max_by_key(|(risk, _)| *risk)
+    }
+
+    fn judge_live(&self, probe: &Probe, unrelated: &[String]) -> Option<(SplitRisk, MemberList)> {
+        let members = Vec::from_iter(self.select(&probe.members).cloned());
+        // A running majority without a leader is about to elect one.
+        let running = members.iter().filter(|it| probe.has_quorum || self.is_open(it));
+        // The cluster may have removed the recovered member, as the first step of replacing it.
+        let was_peer = |member: &Member| {
+            let own = self.lists.iter().filter(|list| self.overlaps(&list.members));
+            !is_on(member, unrelated) && own.flat_map(|it| &it.members).any(|it| it.id == member.id)
+        };
+        let risk = match (is_majority(running, &probe.members), self.overlaps(&probe.members)) {
+            (true, true) => SplitRisk::Serving,
+            (true, false) if members.iter().any(was_peer) => SplitRisk::Running,
+            (_, false) => SplitRisk::Separate,
+            _ if is_majority(members.iter(), &probe.members) => SplitRisk::Unreached,
+            _ => SplitRisk::Minority,
+        };
+        let source = "the running cluster".to_owned();
+        (!members.is_empty()).then_some((risk, MemberList { source, members }))
+    }
+
+    fn judge_recorded(
+        &self,
+        list: &MemberList,
+        unrelated: &[String],
+    ) -> Option<(SplitRisk, MemberList)> {
+        let mut members = Vec::from_iter(self.select(&list.members).cloned());
+        // A member that responded is judged by its own list, which is current.
+        members.retain(|it| self.probe(it).is_none_or(|probe| probe.members.is_empty()));
+        members.retain(|it| !is_on(it, unrelated));
+        let running = members.iter().filter(|it| self.is_open(it));
+        let risk = match (is_majority(running, &list.members), self.overlaps(&list.members)) {
+            (true, true) => SplitRisk::Running,
+            (true, false) => SplitRisk::Separate,
+            _ if is_majority(members.iter(), &list.members) => SplitRisk::Unreached,
+            _ => SplitRisk::Minority,
+        };
+        (!members.is_empty()).then(|| (risk, MemberList { source: list.source.clone(), members }))
+    }
+
+    /// The members that are left out.
+    fn select<'m>(&self, members: &'m [Member]) -> impl Iterator<Item = &'m Member> {
+        members.iter().filter(|it| !it.peer_urls.is_empty() && !self.includes(it))
+    }
+
+    fn includes(&self, member: &Member) -> bool {
+        addresses(member).any(|it| self.included.contains(&it))
+    }
+
+    fn overlaps(&self, members: &[Member]) -> bool {
+        members.iter().any(|member| self.includes(member))
+    }
+
+    fn probe(&self, member: &Member) -> Option<&Probe> {
+        addresses(member).find_map(|it| self.probes.get(&it))
+    }
+
+    fn is_open(&self, member: &Member) -> bool {
+        self.probe(member).is_some_and(|probe| probe.is_open)
+    }
+}
+
+fn is_majority<'m>(some: impl Iterator<Item = &'m Member>, all: &[Member]) -> bool {
+    let votes = |member: &&Member| !member.is_learner;
+    some.filter(votes).count() * 2 > all.iter().filter(votes).count()
+}
+
+fn is_on(member: &Member, hosts: &[String]) -> bool {
+    member.peer_urls.iter().filter_map(|url| host_of_url(url)).any(|host| hosts.contains(&host))
+}
+
+/// `HOST:PORT` of a URL.
+fn address(url: &str) -> String {
+    url.split_once("://").map_or(url, |(_, rest)| rest).trim_end_matches('/').to_lowercase()
+}
+
+fn addresses(member: &Member) -> impl Iterator<Item = String> {
+    member.peer_urls.iter().map(|url| address(url))
+}
+
+/// A member of which only the peer URLs are known.
+fn member_at(peer_urls: Vec<String>) -> Member {
+    let (id, name) = (MemberId::default(), String::new());
+    Member { id, name, peer_urls, client_urls: Vec::new(), is_learner: false }
+}

@@ -1,0 +1,148 @@
+//! Collects member lists from the repository and the hosts, and has the hosts probe the members.
+
+use super::{LeftOut, MemberList, PeerAnswer, PeerQuestion, address, addresses, member_at};
+use crate::{AgentQuestion, Fleet, RecoveryPlan, RunError, lineage::DataLineage};
+use etcd_schema::{Member, MemberId};
+use history::HistoryError;
+use hosts::spec::ResolvedHost;
+use repository::Manifest;
+use serde::{Deserialize, Serialize};
+use source::RepositoryPoint;
+use std::{path::Path, time::Duration};
+
+/// A slow store must not delay a recovery for long.
+const STORE_TIMEOUT: Duration = Duration::from_secs(20);
+/// The recorded members are probed first, and then those that only a running member lists.
+const PROBE_ROUNDS: usize = 2;
+
+/// The distinct member lists in a repository. A plan keeps them, so a resumed run needs no store.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoredMembers {
+    /// Those of the chosen backup, the latest backup and history.
+    current: Vec<MemberList>,
+    /// Those of all other backups.
+    earlier: Vec<MemberList>,
+}
+
+impl StoredMembers {
+    /// Adds the lists of the point's cluster. After an error, those that were read remain.
+    pub async fn read(&mut self, point: &RepositoryPoint) -> Result<(), String> {
+        self.current.push(list_of(&point.chosen.backup.manifest));
+        let reading = async {
+            let listing = point.access.repository.backups(&point.access.cluster).await?;
+            for (age, list) in listing.backups.iter().map(|it| list_of(&it.manifest)).enumerate() {
+                if self.current.iter().chain(&self.earlier).all(|it| it.members != list.members) {
+                    if age == 0 { &mut self.current } else { &mut self.earlier }.push(list);
+                }
+            }
+            if point.chosen.has_history {
+                for members in point.access.read_last_members(&listing).await? {
+                    self.current.push(MemberList { source: "history".to_owned(), members });
+                }
+            }
+            Ok::<_, HistoryError>(())
+        };
+        match tokio::time::timeout(STORE_TIMEOUT, reading).await {
+            Ok(read) => read.map_err(|error| etcd_live::one_line(&error)),
+            Err(_) => Err("the repository did not respond in time".to_owned()),
+        }
+    }
+}
+
+fn list_of(backup: &Manifest) -> MemberList {
+    let members = backup.etcd.members.iter().map(|it| Member {
+        id: MemberId::parse_key(it.id.as_bytes()).unwrap_or_default(),
+        client_urls: it.client_urls.clone(),
+        is_learner: it.learner,
+        ..member_at(it.peer_urls.clone())
+    });
+    MemberList { source: format!("backup {}", backup.id), members: members.collect() }
+}
+
+impl LeftOut {
+    /// Has the lists of the plan's repository or snapshot file. No host is contacted.
+    pub fn of_plan(plan: &RecoveryPlan) -> Self {
+        let members = plan.spec.hosts.iter().filter_map(|host| host.member.as_ref());
+        let included = members.flat_map(|it| &it.peer_urls).map(|url| address(url)).collect();
+        let mut found = Self { included, ..Self::default() };
+        for backup in plan.other_backup.iter().chain([&plan.backup]) {
+            let StoredMembers { current, mut earlier } =
+                backup.member_lists.clone().unwrap_or_default();
+            // An earlier list without a recovered member is from before a move to other hosts.
+            earlier.retain(|list| found.overlaps(&list.members));
+            current.into_iter().chain(earlier).for_each(|list| found.add(list));
+            let members = DataLineage::read_members(Path::new(&backup.from)).unwrap_or_default();
+            found.add(MemberList { source: backup.from.clone(), members });
+        }
+        // A host without a member has its etcd stopped.
+        let stopped = plan.spec.hosts.iter().filter(|it| it.member.is_none());
+        let stopped = Vec::from_iter(stopped.map(|it| it.host.clone()));
+        let members = found.lists.iter().flat_map(|list| &list.members);
+        found.included.extend(members.filter(|it| super::is_on(it, &stopped)).flat_map(addresses));
+        found
+    }
+
+    /// Also collects the hosts' lists, and probes the left-out members from every host.
+    pub async fn search(plan: &RecoveryPlan, fleet: &Fleet) -> Result<Self, RunError> {
+        let mut found = Self::of_plan(plan);
+        fleet.push_agent(&plan.agent).await?;
+        for (label, answer) in ask(plan, fleet, &[]).await? {
+            found.platform = found.platform.or(answer.platform);
+            for list in answer.lists {
+                found.add(MemberList { source: format!("{} on {label}", list.source), ..list });
+            }
+        }
+        for _ in 0..PROBE_ROUNDS {
+            let targets = found.list_unprobed();
+            if targets.is_empty() {
+                break;
+            }
+            let answers = ask(plan, fleet, &targets).await?.into_iter();
+            for (member, probe) in answers.flat_map(|(_, it)| targets.iter().zip(it.probes)) {
+                found.included.extend(addresses(member).filter(|_| probe.is_included));
+                let best = found.probes.entry(address(&member.peer_urls[0])).or_default();
+                best.is_open |= probe.is_open;
+                if (probe.has_quorum, probe.members.len()) > (best.has_quorum, best.members.len()) {
+                    (best.has_quorum, best.members) = (probe.has_quorum, probe.members);
+                }
+            }
+        }
+        Ok(found)
+    }
+
+    fn add(&mut self, list: MemberList) {
+        let is_new = self.lists.iter().all(|known| known.members != list.members);
+        if is_new && self.select(&list.members).next().is_some() {
+            self.lists.push(list);
+        }
+    }
+
+    fn list_unprobed(&self) -> Vec<Member> {
+        let live = self.probes.values().map(|it| &it.members).filter(|it| self.overlaps(it));
+        let lists = self.lists.iter().map(|list| &list.members).chain(live);
+        let mut members = Vec::from_iter(lists.flat_map(|it| self.select(it)).cloned());
+        members.retain(|member| self.probe(member).is_none());
+        members.sort_by_key(|it| (it.peer_urls.clone(), it.client_urls.is_empty()));
+        members.dedup_by_key(|it| it.peer_urls.clone());
+        members
+    }
+}
+
+async fn ask(
+    plan: &RecoveryPlan,
+    fleet: &Fleet,
+    targets: &[Member],
+) -> Result<Vec<(String, PeerAnswer)>, RunError> {
+    let question = |host: &ResolvedHost| {
+        let peers = Some(PeerQuestion {
+            own_urls: host.member.iter().flat_map(|it| it.peer_urls.clone()).collect(),
+            // Three hosts are a minority only among seven members, which is not worth the wait.
+            waits_for_callers: fleet.hosts().len() < 3,
+            targets: targets.to_vec(),
+        });
+        let (data_dir, wal_dir) = (Some(host.data_dir.clone()), host.wal_dir.clone());
+        Some(AgentQuestion { peers, data_dir, wal_dir, ..AgentQuestion::default() })
+    };
+    let answers = fleet.ask_members(&plan.agent, question).await?.into_iter();
+    Ok(answers.map(|(label, answer)| (label, answer.peers.unwrap_or_default())).collect())
+}

@@ -1,0 +1,66 @@
+use super::{SplitRisk::*, *};
+
+/// One member for each letter, which is its host. Upper case marks a learner.
+fn members(hosts: &str, first_id: u64) -> Vec<Member> {
+    let member = |host: char| Member {
+        id: MemberId(first_id + u64::from(host)),
+        is_learner: host.is_uppercase(),
+        ..member_at(vec![format!("https://{host}:2380")])
+    };
+    hosts.chars().map(member).collect()
+}
+
+#[test]
+fn only_a_running_majority_of_the_same_cluster_is_refused() {
+    let lists = |hosts, has_quorum| Some((members(hosts, 0), has_quorum));
+    let stranger = |hosts| Some((members(hosts, 1000), true));
+    // The recovered hosts, a recorded list, the open peer ports, b's response, --unrelated-hosts.
+    for (case, included, recorded, open, response, unrelated, expected) in [
+        ("all included", "abc", "abc", "", None, "", None),
+        ("serving", "a", "abc", "bc", lists("abc", true), "", Some(Serving)),
+        ("no override", "a", "abc", "bc", lists("abc", true), "bc", Some(Serving)),
+        ("grown", "a", "ab", "b", lists("abcde", true), "", Some(Serving)),
+        ("electing", "a", "abc", "bc", lists("abc", false), "", Some(Serving)),
+        ("one survivor", "a", "abc", "b", lists("abc", false), "", Some(Unreached)),
+        ("silent", "a", "abc", "", None, "", Some(Unreached)),
+        ("minority", "ac", "abc", "b", lists("abc", true), "", Some(Minority)),
+        ("half", "a", "ab", "b", None, "", Some(Minority)),
+        ("learner", "a", "abC", "bc", None, "", Some(Minority)),
+        ("only ports", "a", "abc", "bc", None, "", Some(Running)),
+        ("only ports, reused", "a", "abc", "bc", None, "bc", None),
+        ("removed", "a", "abc", "bc", lists("bc", true), "", Some(Running)),
+        ("removed for good", "a", "abc", "bc", lists("bc", true), "bc", Some(Separate)),
+        ("reused", "a", "abc", "bc", stranger("bc"), "", Some(Separate)),
+        ("rehearsal", "x", "abc", "abc", lists("abc", true), "", Some(Separate)),
+        ("rehearsal, only ports", "x", "abc", "abc", None, "", Some(Separate)),
+        ("new hosts", "x", "abc", "", None, "", Some(Unreached)),
+    ] {
+        let probe = |host: char| {
+            let (members, has_quorum) =
+                response.clone().filter(|_| host == 'b').unwrap_or_default();
+            (
+                format!("{host}:2380"),
+                Probe { is_open: true, members, has_quorum, is_included: false },
+            )
+        };
+        let found = LeftOut {
+            included: members(included, 0).iter().flat_map(addresses).collect(),
+            lists: vec![MemberList { source: String::new(), members: members(recorded, 0) }],
+            probes: open.chars().map(probe).collect(),
+            platform: None,
+        };
+        let unrelated = Vec::from_iter(unrelated.chars().map(String::from));
+        assert_eq!(found.judge(&unrelated).map(|(risk, _)| risk), expected, "{case}");
+    }
+}
+
+#[test]
+#[cfg(target_endian = "little")]
+fn connections_are_parsed_from_both_tables() {
+    for prefix in ["", "0000000000000000FFFF0000"] {
+        let line = format!("  1: {prefix}0100000A:094C {prefix}0200000A:C350 01");
+        let (to, from) = on_host::parse_connection(&line).unwrap();
+        assert_eq!(format!("{to} {from}"), "10.0.0.1:2380 10.0.0.2");
+    }
+    assert_eq!(on_host::parse_connection("  sl  local_address rem_address"), None);
+}
