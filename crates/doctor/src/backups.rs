@@ -103,6 +103,7 @@ mod tests {
             last_decryption: None,
             attention: Vec::new(),
             notes: Vec::new(),
+            peer_urls: Vec::new(),
             fallen: fell_from.map(|revision| FallenRevision {
                 newest: id(1),
                 newest_revision: Revision(1),
@@ -120,6 +121,16 @@ mod tests {
         };
         seen.backups = Some(BackupFacts { report, command: String::new() });
         seen
+    }
+
+    #[test]
+    fn a_lone_member_is_offered_a_replacement_if_a_backup_lists_others() {
+        let mut seen = observe(500, 5, Some(500));
+        seen.backups.as_mut().unwrap().report.clusters[0].peer_urls =
+            vec!["https://a:2380".to_owned(), "https://b:2380".to_owned()];
+        let replace = "lifeboat recover replace all-members.yaml m1 --cluster etcd --discover a,b";
+        let restore = "lifeboat recover run c.yaml --backup REPOSITORY_OR_FILE";
+        seen.assert_findings("data_lost", &[replace, restore]);
     }
 
     #[test]

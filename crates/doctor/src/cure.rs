@@ -37,7 +37,7 @@ impl Observations {
     }
 
     /// The distribution that runs the cluster, if a host shows one.
-    fn platform(&self) -> Option<Platform> {
+    pub(crate) fn platform(&self) -> Option<Platform> {
         self.members.iter().find_map(|member| member.local.as_ref()?.platform)
     }
 

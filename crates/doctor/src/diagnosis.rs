@@ -5,7 +5,7 @@ use crate::{
     facts::{MemberFacts, Observations},
     files,
     finding::{Cause, Finding, Severity},
-    logs, objects,
+    logs, objects, other_members,
 };
 use advice::FailureKind;
 use jiff::Timestamp;
@@ -62,6 +62,7 @@ impl Diagnosis {
             diagnose(seen, &mut findings);
         }
         findings.sort_by_key(|finding| finding.cause);
+        other_members::diagnose(seen, &mut findings);
         logs::add_evidence(seen, &mut findings);
         let mut unchecked = seen.unchecked.clone();
         for member in &seen.members {

@@ -168,6 +168,10 @@ impl Observations {
         if self.serving().next().is_some() {
             return Some(true);
         }
+        // An emptied member may list only itself, while the others serve.
+        if self.count_voters() == 1 && self.members.iter().any(|it| it.log.shows_peers()) {
+            return None;
+        }
         // Silence may only mean that this host is cut off.
         let is_down = |it: &MemberFacts| {
             it.has_failed() && (!it.is_unseen() || it.fault() != Some(FaultKind::Silent))

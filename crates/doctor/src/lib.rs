@@ -29,6 +29,7 @@ mod live;
 mod local;
 mod logs;
 mod objects;
+mod other_members;
 mod process;
 mod remote;
 mod request;

@@ -10,7 +10,7 @@ pub(crate) use rules::{add_evidence, diagnose, join_cluster};
 use crate::{Cause, facts::MemberFacts, files::Layout, live::FaultKind};
 use entry::{Level, parse, redact};
 use jiff::Timestamp;
-use messages::{EXITS, Message, NOISE, OUT_OF_MEMORY, SUPERVISOR_RESULTS};
+use messages::{EXITS, FROM_PEERS, Message, NOISE, OUT_OF_MEMORY, SUPERVISOR_RESULTS};
 use serde::{Deserialize, Serialize};
 use std::{cmp::Reverse, collections::BTreeMap, fs, os::unix::fs::MetadataExt};
 
@@ -71,6 +71,12 @@ impl LogFacts {
         self.known_exit().is_some_and(|it| {
             matches!(it.cause, InvalidSettings | JoinFailed | NameLookupFailed | ServiceFailed)
         })
+    }
+
+    /// Whether another member has caused its last exit or a recent warning.
+    pub(crate) fn shows_peers(&self) -> bool {
+        let mut texts = self.exit.iter().chain(self.warnings.iter().map(|it| &it.text));
+        texts.any(|text| has_any(text, FROM_PEERS))
     }
 
     fn exit_has(&self, parts: &[&str]) -> bool {

@@ -107,6 +107,8 @@ pub struct Evidence {
     pub prune_error: Option<String>,
     /// The backups between which the revision fell. None if only history shows the fall.
     pub fallen: Option<FallenRevision>,
+    /// The peer URLs in the latest backup that lists several members.
+    pub(crate) peer_urls: Vec<String>,
     /// When a backup with the current recipients was last decrypted, on any host.
     pub(crate) last_decryption: Option<Timestamp>,
     /// Whether the last backup is unencrypted, or this host has its private key.
@@ -137,6 +139,12 @@ pub struct LiveCapture {
     pub is_current: Option<bool>,
 }
 
+fn list_peer_urls(listing: &Listing) -> Vec<String> {
+    let mut lists = listing.backups.iter().map(|backup| &backup.manifest.etcd.members);
+    let members = lists.find(|members| members.len() > 1).into_iter().flatten();
+    members.filter_map(|member| member.peer_urls.first().cloned()).collect()
+}
+
 impl Evidence {
     /// Applies the rules about stored data to facts that were read at `now`.
     pub fn new(facts: &ClusterFacts, expected: &Expectations, now: Timestamp) -> Self {
@@ -150,6 +158,7 @@ impl Evidence {
             backups: listing.backups.len(),
             stored_bytes: listing.stored_bytes(),
             fallen: listing.fallen_revision(now),
+            peer_urls: list_peer_urls(listing),
             drill: drills.last_drill(),
             last_passed_drill: drills.last_passed.map(|id| id.started),
             since: find_start(facts),

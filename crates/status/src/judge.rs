@@ -73,6 +73,7 @@ pub fn judge(
         last_decryption: evidence.last_decryption,
         notes,
         fallen: evidence.fallen.clone(),
+        peer_urls: evidence.peer_urls.clone(),
         ..ClusterStatus::new(Some(cluster.clone()), repository, attention)
     }
 }

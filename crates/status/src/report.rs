@@ -52,6 +52,9 @@ pub struct ClusterStatus {
     /// The backups that show a fallen revision.
     #[serde(skip)]
     pub fallen: Option<FallenRevision>,
+    /// The peer URLs in the latest backup that lists several members.
+    #[serde(skip)]
+    pub peer_urls: Vec<String>,
 }
 
 /// A cluster that was not judged.
@@ -180,7 +183,7 @@ pub enum FindingKind {
     KeyMissing,
     /// A backup that a recovery needs is encrypted to other recipients than the configured ones.
     KeyMismatch,
-    /// The recovery sheet is for another repository or cluster name than the configured ones.
+    /// The recovery sheet is for another repository or cluster name, or has unsafe steps.
     SheetOutdated,
     /// The included files lack a Kubernetes encryption key.
     EncryptionKeyMissing,
@@ -274,6 +277,7 @@ impl ClusterStatus {
             attention,
             notes: Vec::new(),
             fallen: None,
+            peer_urls: Vec::new(),
         }
     }
 }

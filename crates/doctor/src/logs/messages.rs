@@ -41,6 +41,11 @@ pub(super) const SUPERVISOR_RESULTS: &[&str] = &["process exited", "Failed with 
 /// Warnings that say nothing about a fault.
 pub(super) const NOISE: &[&str] = &["grpc server on single port", "request stats"];
 
+/// Messages that a cluster of one member never logs.
+#[rustfmt::skip]
+pub(super) const FROM_PEERS: &[&str] = &["is out of range [lastIndex", "already been bootstrapped",
+    "cluster ID mismatch", "failed to find remote peer", "failed to find member"];
+
 /// Exits that repeated warnings may explain better.
 #[rustfmt::skip]
 pub(super) const SYMPTOMS: &[&str] = &["cannot fetch cluster info", "start operation timed out", "shutting down"];

@@ -239,3 +239,17 @@ fn secrets_and_control_characters_are_not_quoted() {
     assert_eq!(redact(harmless), harmless);
     assert_eq!(redact("a\x1b[2J\n"), r"a\u{1b}[2J\n");
 }
+
+#[test]
+fn an_emptied_member_that_lists_only_itself_is_offered_a_replacement_first() {
+    for (server, is_current) in SERVERS.into_iter().flat_map(|it| [(it, true), (it, false)]) {
+        let mut seen = with_log(&recorded(server, "emptied"), 600, Some(Refused));
+        seen.members.drain(..2);
+        seen.members[0].log.is_exit_current = is_current;
+        let diagnosis = Diagnosis::of(&seen);
+        let own = diagnosis.findings.iter().find(|it| it.member.is_some()).unwrap();
+        let first = json!(own.cure[0]).to_string();
+        assert!(first.contains("recover replace"), "{server}: {first}");
+        assert_eq!(diagnosis.has_quorum, None);
+    }
+}
