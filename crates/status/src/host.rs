@@ -45,7 +45,8 @@ impl Evidence {
             evidence.check_identities(last, repository, expected);
             evidence.check_files(&facts.listing, last, expected);
             evidence.findings.extend(check_disk(cluster, url));
-            evidence.findings.extend(sheet::check(cluster, repository));
+            let members = last.manifest.etcd.members.len();
+            evidence.findings.extend(sheet::check(cluster, repository, members));
         }
         evidence
     }

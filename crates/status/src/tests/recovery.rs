@@ -411,6 +411,34 @@ async fn the_saved_sheet_must_match_the_config_file() {
         let findings = stored.host_findings(&include, "recipients: [age1new]").await;
         assert_eq!(findings, Vec::from_iter(expected), "{cluster} {url} {key}");
     }
+
+    let (one, two) = ("# Member:   a\n", "# Member:   a\n# Member:   b\n");
+    let old = "# lifeboat init --yes --repo /srv --cluster prod";
+    let new = |url| format!("lifeboat recover run --sheet --backup {url} --cluster prod \"$@\"");
+    let rows = [
+        (1, one, old.to_owned(), false),
+        (1, "# Restore procedure for k3s\n", old.to_owned(), true),
+        (3, one, old.to_owned(), true),
+        (3, two, old.to_owned(), false),
+        (3, one, new("/srv"), false),
+        (3, "", new("/srv2"), true),
+        (3, "", new("'/srv?endpoint=e'"), true),
+        (3, "# Configured as: /srv\n", new("'/srv?endpoint=e'"), false),
+        (3, "# Configured as: '/srv?endpoint=e'\n", new("/srv"), true),
+    ];
+    for (size, comments, command, is_outdated) in rows {
+        let stored = Stored::new().await;
+        let members = vec![json!({"id": "1", "name": "a", "peer_urls": []}); size];
+        let files = with_files(&this_host(), json!([config]), &[]);
+        stored.backup_with(10, &[files, for_key("age1new"), json!({"etcd": {"members": members}})]);
+        let sheet = format!(
+            "# Recovery sheet for the etcd cluster prod. Keep it.\n# age1new\n{comments}{command}\n"
+        );
+        fs::write(config.with_file_name("recovery-sheet.txt"), &sheet).unwrap();
+        let include = format!("include: [{config:?}]");
+        let findings = stored.host_findings(&include, "recipients: [age1new]").await;
+        assert_eq!(findings, Vec::from_iter(is_outdated.then_some("sheet_outdated")), "{sheet}");
+    }
 }
 
 #[tokio::test]
