@@ -281,6 +281,13 @@ impl Repository {
         target: &Target,
         now: Timestamp,
     ) -> Result<Listing, RepositoryError> {
+        // The window selects by backup name, so it would miss the backup of a pin.
+        if let Target::Name(name) = target
+            && name.parse::<BackupId>().is_err()
+            && self.read_pins(cluster).await?.pins.iter().any(|(pin, _)| pin.to_string() == *name)
+        {
+            return self.backups(cluster).await;
+        }
         let window = SearchWindow::new(target, now);
         self.list_backups(cluster, Vec::new(), &[], Some(window)).await
     }

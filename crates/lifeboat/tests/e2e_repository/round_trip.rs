@@ -168,3 +168,25 @@ fn a_pin_holds_a_backup_that_the_policy_would_let_go() {
     repo.run(["prune", "--keep-last", "1"]).ok();
     assert_eq!(repo.verify_all(), [newest]);
 }
+
+#[test]
+fn the_name_of_a_pin_selects_its_backup() {
+    let folder = tempfile::tempdir().unwrap();
+    let repo = Repo::folder(&folder.path().join("repo"));
+    let pinned =
+        reported(&repo.backup(&testbed::fixtures::fixture("3.5.30/base.db")).ok()).remove(0);
+    repo.run(["keep", "latest", "--as", "before-upgrade"]).ok();
+    let latest = reported(&repo.backup(&crate::snapshot()).ok()).remove(0);
+    let data = folder.path().join("data");
+    let restore = ["restore", "--data-dir", crate::text(&data), "--plan", "--at"];
+    for command in [&restore[..], &["show"], &["verify"]] {
+        let run = repo.run(command.iter().chain(&["before-upgrade"])).ok();
+        assert!(run.stdout.contains(&pinned), "{run}");
+    }
+    let diff = repo.run(["diff", "--at", &pinned, "--against", "before-upgrade"]).ok();
+    diff.stderr_has(&["0 added, 0 removed, 0 modified"]);
+
+    let (prefix, _) = latest.split_once('-').unwrap();
+    repo.run(["keep", &pinned, "--as", prefix]).ok();
+    repo.run(restore.iter().chain(&[prefix])).code_is(1).stderr_has(&["ambiguous", &pinned]);
+}

@@ -24,8 +24,8 @@ pub enum Target {
     /// The newest, as [`order`](super::order) has it. Of one dated in the future by more than an hour only its revision
     /// tells how new it is, since a clock was wrong; if that can be compared with none, it comes after all others.
     Newest,
-    /// The one of that name, or the only one whose name begins so. Zeros in front may be left out. It is taken
-    /// whatever is known against it: whoever names it has a reason.
+    /// The backup with this name, or else the only one with this pin or name prefix. Leading zeros
+    /// are optional. It is selected even if it is unverified or damaged.
     Name(String),
     /// The one with the highest revision that is not above this; of several, the newest.
     Revision(Revision),
@@ -188,7 +188,8 @@ impl Listing {
         if let Some(backup) = self.backups.iter().find(|backup| backup.id().to_string() == name) {
             return Ok(self.named(backup));
         }
-        let matching: Vec<_> = self.backups.iter().filter(|b| is_called(b.id(), &name)).collect();
+        let matches = |it: &&ListedBackup| it.pins.contains(&name) || is_called(it.id(), &name);
+        let matching: Vec<_> = self.backups.iter().filter(matches).collect();
         match matching.as_slice() {
             [] => Err(FindError::NoSuchName { cluster, name }),
             [backup] => Ok(self.named(backup)),
