@@ -5,7 +5,7 @@ use crate::{
     finding::Step,
 };
 use hosts::{
-    discover::{host_of_platform_member, host_of_url, remote_host_of_url},
+    discover::{HOST_PLACEHOLDER, host_of_platform_member, host_of_url, remote_host_of_url},
     platform::{Platform, replace_advice},
     quote,
     spec::Service,
@@ -45,38 +45,39 @@ impl Observations {
     pub(crate) fn restore_cluster(&self) -> Step {
         let backup =
             self.invocation.backup_flags.as_deref().unwrap_or("--backup REPOSITORY_OR_FILE");
-        let purpose = match self.listed_members() {
-            [_] => {
-                "restore the latest backup with the recovery sheet of `init`, or over SSH (see docs/runbook.md)"
-            }
-            _ => "restore the latest backup (see docs/runbook.md)",
-        };
+        let purpose = "restore the latest backup (see docs/runbook.md)";
         Step::run(purpose, self.recover_command("run", backup))
     }
 
-    /// A `lifeboat recover` command. Without a cluster file, it generates one. For a distribution,
-    /// it prints that distribution's procedure.
+    /// A `lifeboat recover` command. For a distribution that `recover` cannot restore, it prints
+    /// that distribution's procedure.
     pub(crate) fn recover_command(&self, command: &str, arguments: &str) -> String {
-        if let Some(platform) = self.platform() {
-            let cluster = self.invocation.cluster.iter().map(|name| format!(" --cluster {name}"));
-            let (id, cluster, hosts) = (platform.id(), cluster.collect::<String>(), self.hosts());
-            return format!(
-                "lifeboat recover plan --platform {id} {arguments}{cluster} --discover {hosts}"
-            );
-        }
-        let line = |command: &str, file: &str| {
-            format!("lifeboat recover {command} {file} {arguments}").trim_end().to_owned()
+        let (name, hosts) = (self.invocation.cluster.as_deref(), self.hosts());
+        let cluster = name.map(|name| format!("--cluster {name}")).unwrap_or_default();
+        let discover = format!("--discover {hosts}");
+        let line = |words: &[&str]| {
+            let words = words.iter().filter(|word| !word.is_empty());
+            words.fold("lifeboat recover".to_owned(), |line, word| line + " " + word)
         };
-        if let Some(file) = &self.cluster_file {
-            return line(command, &quote(&file.to_string_lossy()));
-        }
-        let name = self.invocation.cluster.as_deref().unwrap_or("etcd");
-        let (file, discover) =
-            ("cluster.yaml", format!("--cluster {name} --discover {}", self.hosts()));
-        match command {
-            // `recover run` has no --discover.
-            "run" => format!("{} {discover} && {}", line("plan", file), line("run", file)),
-            _ => format!("{} {discover}", line(command, file)),
+        match (self.platform(), &self.cluster_file) {
+            (None, Some(file)) => line(&[command, &quote(&file.to_string_lossy()), arguments]),
+            (None, None) if command == "replace" => {
+                let name = name.unwrap_or("etcd");
+                line(&["replace cluster.yaml", arguments, "--cluster", name, &discover])
+            }
+            (None | Some(Platform::K0s | Platform::K3s | Platform::Rke2), _) => {
+                // A configured repository has the members, so `--from-member` names it too.
+                let members = match self.invocation.backup_flags.as_deref() {
+                    Some(flags) if flags != arguments => flags,
+                    None if !hosts.contains(HOST_PLACEHOLDER) => &discover,
+                    _ => "",
+                };
+                let dry_run = if command == "plan" { "--dry-run" } else { "" };
+                line(&["run", arguments, members, &cluster, dry_run])
+            }
+            (Some(other), _) => {
+                line(&["plan --platform", other.id(), arguments, &cluster, &discover])
+            }
         }
     }
 
@@ -171,13 +172,34 @@ mod tests {
         let k3s = seen(Some(Platform::K3s));
         assert_eq!(
             k3s.restore_cluster().command.unwrap(),
-            "lifeboat recover plan --platform k3s --backup REPOSITORY_OR_FILE --discover HOST,HOST,HOST"
+            "lifeboat recover run --backup REPOSITORY_OR_FILE"
         );
         let replace = k3s.replace_member(&k3s.members[0]).remove(0);
         assert!(replace.command.is_none() && replace.text.contains("kubectl delete node"));
-        let plain = seen(None).restore_cluster().command.unwrap();
-        assert!(
-            plain.ends_with("&& lifeboat recover run cluster.yaml --backup REPOSITORY_OR_FILE")
+        assert_eq!(
+            seen(Some(Platform::Talos)).restore_cluster().command.unwrap(),
+            "lifeboat recover plan --platform talos --backup REPOSITORY_OR_FILE --discover HOST,HOST,HOST"
+        );
+    }
+
+    #[test]
+    fn a_restore_names_the_hosts_only_without_a_repository() {
+        let mut seen = Observations { cluster_file: None, ..Observations::healthy(2) };
+        for (repository, flags) in [
+            (None, "--backup REPOSITORY_OR_FILE --discover m1.test,m2.test"),
+            (Some(""), "--cluster prod"),
+            (Some("--backup /srv"), "--backup /srv --cluster prod"),
+        ] {
+            seen.invocation.backup_flags = repository.map(str::to_owned);
+            seen.invocation.cluster = repository.map(|_| "prod".to_owned());
+            assert_eq!(
+                seen.restore_cluster().command,
+                Some(format!("lifeboat recover run {flags}"))
+            );
+        }
+        assert_eq!(
+            seen.recover_command("plan", "--from-member m1"),
+            "lifeboat recover run --from-member m1 --backup /srv --cluster prod --dry-run"
         );
     }
 }
