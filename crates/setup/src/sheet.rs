@@ -146,7 +146,8 @@ fn platform_steps(installation: &Installation, live: &LiveCluster, source: &str)
         ssh: Default::default(),
         is_local: true,
     };
-    Procedure::new(&input).to_script(&input.first.host)
+    let refusal = "[ $# = 0 ] || { echo 'error: this sheet takes no arguments' >&2; exit 2; }";
+    format!("{refusal}\n{}", Procedure::new(&input).to_script(&input.first.host))
 }
 
 #[cfg(test)]
