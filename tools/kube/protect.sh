@@ -87,7 +87,8 @@ inside kubeadm init phase certs ca --config /etc/kubeadm.yaml >"$work/certs.log"
 inside kubeadm init phase certs sa >>"$work/certs.log" 2>&1
 
 started=$SECONDS
-with_key second sh -c "cd '$work/recovery' && sh ../sheet"
+with_key second sh -c "cd '$work/recovery' && sh ../sheet" </dev/null | tee "$work/recovered"
+has '^Protected: ' <"$work/recovered" || fail 'the backups were not resumed'
 until_true 120 'the API server responds' kubectl get configmap latest --request-timeout=2s
 say "recovered with the sheet in $((SECONDS - started)) s"
 [ "$(own_keys)" = "$keys" ] || fail 'the cluster has another CA or service account key'
@@ -98,6 +99,5 @@ is_exhaustive || exit 0
 kubectl run pod --image="$programs" --image-pull-policy=Never --restart=Never -- true >/dev/null
 has_ended() { [ "$(kubectl get pod pod -o 'jsonpath={.status.phase}')" = Succeeded ]; }
 until_true 120 'a new pod has run' has_ended
-with_key second sh -c "cd '$work/recovery' && $(sed -n 's/^# *\(lifeboat init\)/\1/p' "$work/sheet")" >/dev/null
 expect_protection recovered
 say 'all is well'

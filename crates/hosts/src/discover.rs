@@ -14,6 +14,7 @@ pub mod distribution;
 mod finding;
 mod gather;
 mod host;
+mod overlay;
 mod visit;
 
 pub use cluster::{
@@ -23,4 +24,5 @@ pub use cluster::{
 pub use finding::Finding;
 pub use gather::{GatherError, HostInventory};
 pub use host::{HostEtcd, HostReport, TLS_SETTINGS, examine_host};
-pub use visit::{visit_hosts, visit_this_host, visit_this_host_for};
+pub use overlay::FileOverlay;
+pub use visit::{visit_host, visit_hosts, visit_this_host, visit_this_host_for};

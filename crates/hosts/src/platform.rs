@@ -1,20 +1,26 @@
 //! Kubernetes distributions that run etcd themselves: their defaults, and how each is restored.
 //!
-//! `recover plan` and the recovery sheet of `init` both print the [`Procedure`]. Nothing here runs
-//! a command.
+//! `recover plan` prints the [`Procedure`]. Nothing here runs a command.
 
 mod procedure;
 mod steps;
 
 pub use etcd_launch::Platform;
 pub use procedure::{Commands, ExportSource, Procedure, ProcedureInput, Step};
+pub use steps::{K0S_STACKS, cluster_reset};
 
 use crate::{discover::distribution::list, quote};
 use etcd_launch::find_config_value;
+use serde::{Deserialize, Serialize};
 use std::{
     fs,
     path::{Path, PathBuf},
 };
+
+/// Whether `recover run` can restore the platform.
+pub fn is_recoverable(platform: Platform) -> bool {
+    platform.is_rancher() || platform == Platform::K0s
+}
 
 /// How to replace one member while the others have quorum.
 pub fn replace_advice(platform: Platform) -> &'static str {
@@ -59,7 +65,8 @@ pub enum OtherDatastore {
 }
 
 /// How a platform is set up on one host. It contains no credentials.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
 pub struct Installation {
     /// The distribution.
     pub platform: Platform,
@@ -86,6 +93,7 @@ pub struct Installation {
     /// Whether etcd's data was found.
     pub has_data: bool,
     /// What it uses instead of etcd.
+    #[serde(skip)]
     pub other_datastore: Option<OtherDatastore>,
 }
 

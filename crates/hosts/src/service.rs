@@ -102,8 +102,9 @@ impl<'a> ServiceScript<'a> {
                     "mkdir -p {}\n\
                      printf '# made by lifeboat recover, which removes it\\n[Unit]\\nConditionPathExists=!%s\\n' {drop_in} >{drop_in}\n\
                      systemctl daemon-reload\n\
-                     systemctl stop {unit}",
+                     systemctl stop {unit} || {{ ! {}; }} || return",
                     quote(&drop_in_dir(name)),
+                    self.test_is_known(),
                 )
             }
             Service::StaticPod(manifest) => return self.stop_pod(manifest, STOP_SECONDS),
@@ -132,7 +133,7 @@ impl<'a> ServiceScript<'a> {
                 "rm -f {}\n\
                  systemctl daemon-reload\n\
                  systemctl reset-failed {unit} 2>/dev/null || true\n\
-                 systemctl start --no-block {unit}",
+                 systemctl start --no-block {unit} 9>&-",
                 drop_in_path(name),
                 unit = quote(&unit_name(name)),
             ),
@@ -228,7 +229,7 @@ impl<'a> ServiceScript<'a> {
     }
 
     /// Whether the host has the service.
-    pub(crate) fn test_is_known(&self) -> String {
+    pub fn test_is_known(&self) -> String {
         match self.service {
             Service::Systemd(name) => format!(
                 "[ \"$(systemctl show -p LoadState {})\" = LoadState=loaded ]",

@@ -103,6 +103,9 @@ pub struct SshSettings {
     /// Whether `sudo -n` makes root of a user who is not. Default: yes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sudo: Option<bool>,
+    /// Whether commands run without SSH if the host is this machine. Default: no.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub local: Option<bool>,
     /// Folder on the host for lifeboat's binary, journals and locks. Default: `/var/lib/lifeboat`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub state_dir: Option<PathBuf>,
@@ -403,6 +406,7 @@ impl ClusterSpec {
                 false => host.ssh.options.clone(),
             },
             sudo: host.ssh.sudo.or(self.ssh.sudo),
+            local: host.ssh.local.or(self.ssh.local),
             state_dir: host.ssh.state_dir.clone().or_else(|| self.ssh.state_dir.clone()),
         };
         let member = host.member.clone().map(MemberSpec::with_client_urls);

@@ -8,7 +8,7 @@
 
 use crate::{
     shell::{EXTEND_PATH, WAITING, quote},
-    spec::{ResolvedHost, SshSettings},
+    spec::{ClusterSpec, HostSpec, ResolvedHost, SshSettings},
 };
 use rustix::{
     fs::{FallocateFlags, FlockOperation, flock},
@@ -48,9 +48,11 @@ const STALE_AFTER: Duration = Duration::from_secs(60);
 const TICK: Duration = Duration::from_millis(200);
 
 mod error;
+mod local;
 mod temporary;
 
 pub use error::HostError;
+pub use local::is_this_machine;
 pub use temporary::TemporaryAgents;
 
 /// The ssh connections of this process, which all commands to a host share. They are closed on drop.
@@ -69,6 +71,7 @@ pub struct RemoteHost {
     line: String,
     arguments: Vec<String>,
     sudo: bool,
+    is_local: bool,
 }
 
 impl SshConnections {
@@ -81,6 +84,17 @@ impl SshConnections {
         flock(&held, FlockOperation::NonBlockingLockExclusive)?;
         remove_stale_folders(Path::new(FOLDERS), held.metadata()?.uid());
         Ok(Self { folder, _held: held })
+    }
+
+    /// The hosts with these names, which are also their labels.
+    pub fn remote_hosts(&self, ssh: &SshSettings, hosts: &[String]) -> Vec<RemoteHost> {
+        let hosts = hosts.iter().map(|host| HostSpec { host: host.clone(), ..HostSpec::default() });
+        let spec =
+            ClusterSpec { ssh: ssh.clone(), hosts: hosts.collect(), ..ClusterSpec::default() };
+        (0..)
+            .zip(spec.resolve_hosts())
+            .map(|(number, host)| self.remote_host(number, &host))
+            .collect()
     }
 
     /// A host, which is connected to when it is first used. Each host needs a `number` of its own.
@@ -102,7 +116,14 @@ impl SshConnections {
         let destination = ssh_destination(&host.ssh, &host.host);
         let sudo = host.ssh.sudo.unwrap_or(true);
         let label = host.label.clone();
-        RemoteHost { label, destination, line: ssh_command_line(host), arguments, sudo }
+        RemoteHost {
+            label,
+            destination,
+            line: ssh_command_line(host),
+            arguments,
+            sudo,
+            is_local: host.is_local(),
+        }
     }
 }
 
@@ -251,10 +272,12 @@ impl RemoteHost {
     }
 
     fn spawn_ssh(&self, line: &str, stdin: Stdio, stdout: Stdio) -> Result<Child, HostError> {
-        Command::new("ssh")
-            .args(&self.arguments)
-            .arg("--")
-            .arg(&self.destination)
+        let mut command = Command::new("ssh");
+        command.args(&self.arguments).arg("--").arg(&self.destination);
+        if self.is_local {
+            command = local::shell();
+        }
+        command
             .arg(line)
             .stdin(stdin)
             .stdout(stdout)
@@ -271,7 +294,7 @@ impl RemoteHost {
         let label = self.label.clone();
         match (status.code(), status.signal()) {
             (Some(0), _) => Ok(()),
-            (Some(SSH_FAILED), _) => {
+            (Some(SSH_FAILED), _) if !self.is_local => {
                 let (destination, line) = (self.destination.clone(), self.line.clone());
                 Err(HostError::Unreachable { label, destination, line, stderr })
             }
@@ -354,7 +377,7 @@ pub fn with_root_rights(command: &str, sudo: bool) -> String {
 
 /// The command line by which the user would reach the host.
 pub fn ssh_command_line(host: &ResolvedHost) -> String {
-    ssh_command_to(&host.ssh, &host.host)
+    if host.is_local() { "sh -c".to_owned() } else { ssh_command_to(&host.ssh, &host.host) }
 }
 
 pub(crate) fn ssh_command_to(ssh: &SshSettings, host: &str) -> String {

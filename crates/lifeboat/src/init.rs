@@ -15,7 +15,7 @@ use setup::{Change, KEY_FILE, SHEET_FILE, SetupPlan, SetupRequest};
 use status::{StatusOptions, StatusSource, read_status};
 use std::{
     fs::File,
-    io::{self, IsTerminal},
+    io,
     os::{
         fd::{AsFd, BorrowedFd},
         unix::fs::MetadataExt,
@@ -108,7 +108,7 @@ impl InitArgs {
                 recovery_sheet: &plan.sheet,
             }),
             _ if self.dry_run => self.describe_plan(&request, &plan),
-            _ if is_stdout_captured() => format!("{}\n", plan.sheet),
+            _ if is_saving_sheet() => format!("{}\n", plan.sheet),
             _ => format!("The recovery sheet is in {SHEET_FILE}. Keep a copy off this host.\n"),
         })?;
         // Last, so that they do not scroll away.
@@ -211,15 +211,14 @@ fn report_protection(context: &CommandContext, cluster: &ClusterName) -> Result<
     Ok(())
 }
 
-/// Whether stdout is kept apart from the messages, as in `lifeboat init >sheet`, which saves the
-/// recovery sheet.
-fn is_stdout_captured() -> bool {
+/// Whether stdout is a file of its own, as in `lifeboat init >sheet`.
+fn is_saving_sheet() -> bool {
     let identify = |stream: BorrowedFd<'_>| {
         let metadata = File::from(stream.try_clone_to_owned().ok()?).metadata().ok()?;
-        Some((metadata.dev(), metadata.ino()))
+        metadata.is_file().then(|| (metadata.dev(), metadata.ino()))
     };
     let (stdout, stderr) = (io::stdout(), io::stderr());
-    !stdout.is_terminal() && identify(stdout.as_fd()) != identify(stderr.as_fd())
+    identify(stdout.as_fd()).is_some_and(|file| Some(file) != identify(stderr.as_fd()))
 }
 
 fn print_warnings(plan: &SetupPlan) {

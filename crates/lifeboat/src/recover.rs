@@ -1,4 +1,4 @@
-//! `lifeboat recover …`: a whole cluster, over SSH.
+//! `lifeboat recover …`: a whole cluster, on this host or over SSH.
 
 mod adopt;
 mod agent;
@@ -19,20 +19,22 @@ mod rescue;
 mod rollback;
 mod run;
 mod select_run;
+mod sheet;
 mod status;
+mod target;
 
 use crate::{context::CommandContext, output, report::Failure};
 use hosts::transfer::{sha256_of_file, unpack_to_file};
 use next_commands::NextCommands;
 use std::{io, path::PathBuf};
 
-/// Recover a whole cluster over SSH (disaster recovery)
+/// Recover a whole cluster (disaster recovery)
 ///
 /// A recovery can be previewed, resumed, and rolled back until it is committed.
-/// See docs/recover/overview.md for the cluster file and the steps.
+/// See docs/recover/overview.md for the requirements and the steps.
 ///
 /// Example:
-///   lifeboat recover run prod.yaml --backup s3://backups/etcd --dry-run
+///   lifeboat recover run --backup s3://backups/etcd --dry-run
 #[derive(Debug, clap::Subcommand)]
 #[command(verbatim_doc_comment)]
 pub(crate) enum RecoverCommand {

@@ -150,7 +150,7 @@ fn a_file_that_leaves_nothing_open_is_planned_at_once_and_again() {
     assert_eq!(again.status.code(), Some(0), "{again:?}");
 }
 
-/// Goal: docs/runbook.md, step 2, and docs/restore/manual-restore.md, step 1: what only the last
+/// Goal: docs/recover/cluster-file.md and docs/restore/manual-restore.md, step 1: what only the last
 /// data directory holds is brought back.
 #[test]
 #[ignore = "exhaustive: runs in ./test release"]

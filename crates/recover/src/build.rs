@@ -216,7 +216,7 @@ const BUILT: &str = "built.yaml";
 /// The hashes of the built data, in the run's folder.
 const HASHES: &str = "hashes.yaml";
 /// The database of all members, in the build folder.
-const DB: &str = "tree/member/snap/db";
+pub(crate) const DB: &str = "tree/member/snap/db";
 /// The compressed database, which is sent in place of the other one.
 const PACKED: &str = "db.zst";
 

@@ -1,4 +1,4 @@
-//! A whole etcd cluster brought back over SSH.
+//! Recovers a whole etcd cluster, on this host or over SSH.
 //!
 //! ```text
 //!   YAML, or discovered ─▶ ClusterSpec ─┐
@@ -9,6 +9,7 @@
 //! | modules | role |
 //! | --- | --- |
 //! | `survey`, `agent` | the state of hosts and members; the agent queries etcd on its own host |
+//! | `setup` | without a cluster file: finds the hosts, and the files and backup service of each |
 //! | `guard`, `selection`, `source` | whether the cluster may be stopped, and what is restored |
 //! | `left_out` | whether the members that a recovery leaves out have quorum |
 //! | `plan`, `steps`, `runbook` | the run as data, as shell scripts, and as printed text |
@@ -39,6 +40,7 @@ mod rescue;
 mod run;
 mod runbook;
 mod selection;
+mod setup;
 mod source;
 mod spec_changes;
 mod steps;
@@ -77,6 +79,10 @@ pub use runbook::{
     render_runbook, render_shell_script, render_summary, warn_not_serving,
 };
 pub use selection::{BackupLocation, select_cluster, select_point};
+pub use setup::{
+    DiscoveredCluster, DiscoveryError, DiscoveryRequest, HostSecrets, HostSetup, StepInputs,
+    describe_setups,
+};
 pub use source::{ChosenSource, MemberDataError};
 pub use spec_changes::SpecChanged;
 pub use steps::{HostCommands, MemberChange, RunStep, StepKind, list_steps};

@@ -6,6 +6,7 @@ use crate::{
     replace::MemberReplacement,
     request::RecoveryRequest,
     rescue::{RescueSource, SurvivingData},
+    setup::HostSetup,
 };
 use data_swap::{HostDirs, MovedFiles, SwapScope, SwappedDir};
 use etcd_schema::{EtcdRelease, MemberId};
@@ -73,6 +74,12 @@ pub struct RecoveryPlan {
     pub agent: AgentProgram,
     /// What was found on each host, by the host's label.
     pub facts: BTreeMap<String, HostFacts>,
+    /// What each host needs besides etcd's data, by its label. Empty with a cluster file.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub setups: BTreeMap<String, HostSetup>,
+    /// Whether the run only installs files, and leaves etcd stopped.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub files_only: bool,
     /// The cluster's file, as it was read.
     pub spec: ClusterSpec,
 }
@@ -309,6 +316,12 @@ impl RecoveryPlan {
     }
 
     fn host_dirs_of_run(&self, host: &ResolvedHost, run: &str) -> HostDirs {
+        // A cluster reset renames the whole data directory, so nothing can be kept inside it.
+        if self.is_rancher() {
+            let data = SwappedDir::by_renaming(host.data_dir.clone(), run);
+            return HostDirs::new(host.data_dir.clone(), (SwapScope::DataDir, data), None, run);
+        }
+
         let facts = self.host_facts(host);
         let of_data = facts.data.as_ref();
         let data_dir = of_data.map_or_else(|| host.data_dir.clone(), |data| data.path.clone());
@@ -434,6 +447,8 @@ hosts:
             other_backup: None,
             replace: None,
             pull: None,
+            setups: BTreeMap::new(),
+            files_only: false,
             agent: AgentProgram {
                 version: "0.1.0".to_owned(),
                 sha256: "ab".repeat(32),

@@ -7,7 +7,8 @@ use crate::{
     journal::{Journal, JournalLineKind},
     plan::RecoveryPlan,
     rescue,
-    steps::{RunStep, SEND, StepKind, list_steps, test_has_new_data},
+    setup::StepInputs,
+    steps::{RESUME_BACKUPS, RunStep, SEND, StepKind, list_steps, test_has_new_data},
 };
 use futures::{StreamExt, stream::FuturesUnordered};
 use hosts::{
@@ -53,6 +54,12 @@ pub struct VerifiedCluster {
     pub answers: Vec<(String, AgentAnswer)>,
     /// The hashes that all members have.
     pub hashes: DataHashes,
+    /// Why the data was not compared with the hashes.
+    pub not_compared: Option<&'static str>,
+    /// Whether every host that backs up the cluster reports it as protected. None without one.
+    pub is_protected: Option<bool>,
+    /// What is left for the user to do.
+    pub warnings: Vec<String>,
 }
 
 /// A run that is being carried out.
@@ -91,13 +98,27 @@ impl RecoveryRun<'_> {
     }
 
     /// Carries out all steps that are not done yet, and compares the new cluster with what was built.
-    pub async fn execute(&self, built: &BuiltData) -> Result<VerifiedCluster, RunError> {
-        if built.lacks_etcd_user(self.plan) {
+    pub async fn execute(
+        &self,
+        built: &BuiltData,
+        inputs: &StepInputs,
+    ) -> Result<VerifiedCluster, RunError> {
+        // The sheet and the key must be enough for a single member. No backup has etcd's password.
+        if built.lacks_etcd_user(self.plan) && self.plan.setups.len() != 1 {
             return Err(RunError::NoEtcdUser);
         }
-        let mut hashing = Some(self.start_hashing(built));
+        let mut hashing = (!self.plan.files_only).then(|| self.start_hashing(built));
         let mut verified = VerifiedCluster::default();
         self.walk_steps(async |step| {
+            let step = &inputs.add_to(step);
+            if step.id == RESUME_BACKUPS {
+                // A repository has one writer at a time.
+                for part in &step.hosts {
+                    let step = RunStep { hosts: vec![part.clone()], ..step.clone() };
+                    self.run_step_on_hosts(&step, built).await?;
+                }
+                return Ok(());
+            }
             if step.kind != StepKind::Verify {
                 return self.run_step_on_hosts(step, built).await;
             }
@@ -107,14 +128,33 @@ impl RecoveryRun<'_> {
             // while, so that starts while the members elect a leader.
             let folder = self.journal.build_dir();
             let removal = tokio::task::spawn_blocking(|| std::fs::remove_dir_all(folder));
-            let answers = self.verify_cluster(step, built, verified.hashes).await;
+            let result = self.verify_cluster(step, built, &mut verified).await;
             // Whatever is left is removed when the run ends.
             let _ = removal.await;
-            verified.answers = answers?;
-            Ok(())
+            result
         })
         .await?;
+        self.collect_notes(&mut verified).await;
         Ok(verified)
+    }
+
+    /// Reads what the steps have recorded on the hosts for the final report.
+    async fn collect_notes(&self, verified: &mut VerifiedCluster) {
+        for (host, remote) in self.fleet.present_hosts() {
+            let Some(setup) = self.plan.setup_of(host) else { continue };
+            let run_dir = self.plan.script_frame(host).run_dir();
+            let script = format!(
+                "cat {run_dir}/notes 2>/dev/null; [ ! -e {run_dir}/protected ] || echo {DONE}\n"
+            );
+            let notes = remote.run_script(&script).await.unwrap_or_else(|error| error.to_string());
+            if setup.backups.is_some() {
+                *verified.is_protected.get_or_insert(true) &= notes.contains(DONE);
+            }
+            let notes = notes.trim().trim_end_matches(DONE).trim();
+            verified
+                .warnings
+                .extend((!notes.is_empty()).then(|| format!("{}: {notes}", host.label)));
+        }
     }
 
     /// Calls `act` for each step in order, and records the beginning and the end of each in the journal.

@@ -2,7 +2,7 @@
 
 use crate::{
     build::BuiltData, comparison::render_comparison, lineage::LineageRelation, plan::RecoveryPlan,
-    rescue::RescueSource, steps::list_steps, text::count_revisions,
+    rescue::RescueSource, setup::describe_setups, steps::list_steps, text::count_revisions,
 };
 use hosts::spec::ResolvedHost;
 use jiff::Timestamp;
@@ -42,7 +42,7 @@ pub fn render_runbook(plan: &RecoveryPlan, now: Timestamp, detail: PlanDetail) -
             "Verify the snapshot, and build the complete data for all members on this machine"
         }
     };
-    if plan.rescue.is_none() {
+    if plan.rescue.is_none() && !plan.files_only {
         list.add_heading(build);
     }
     let mut stopping = false;
@@ -75,6 +75,10 @@ fn describe_users(plan: &RecoveryPlan, hosts: &[ResolvedHost]) -> String {
 pub fn render_summary(plan: &RecoveryPlan, now: Timestamp) -> String {
     if let Some(replace) = &plan.replace {
         return replace::render_replacement_summary(plan, replace);
+    }
+    if plan.files_only {
+        let (cluster, files) = (&plan.spec.cluster, describe_setups(&plan.setups));
+        return format!("Files of cluster {cluster} for this host, run {}\n\n{files}", plan.run);
     }
     let backup = &plan.backup;
     let mut text = format!("Recovery of cluster {}, run {}\n\n", plan.spec.cluster, plan.run);
@@ -137,7 +141,9 @@ pub fn render_summary(plan: &RecoveryPlan, now: Timestamp) -> String {
             ),
         );
     }
-    line("token", plan.token.clone());
+    if !plan.is_rancher() {
+        line("token", plan.token.clone());
+    }
     for host in plan.hosts() {
         let dirs = plan.host_dirs(&host);
         let what = match host.member {
@@ -161,6 +167,7 @@ pub fn render_summary(plan: &RecoveryPlan, now: Timestamp) -> String {
         };
         line(&host.label, what);
     }
+    text += &describe_setups(&plan.setups);
     text += &render_comparison(plan, now);
     text
 }

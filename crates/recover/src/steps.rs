@@ -17,13 +17,21 @@
 
 use crate::{claim, plan::RecoveryPlan};
 use data_swap::HostDirs;
-use hosts::{facts::RunOutcome, quote_path, shell::CLAIM_STEP, spec::ResolvedHost};
+use hosts::{
+    facts::RunOutcome,
+    quote_path,
+    shell::{CLAIM_STEP, sync_file},
+    spec::ResolvedHost,
+};
 use services::start_client_steps;
 use std::path::Path;
 
 pub(crate) mod actions;
+mod backups;
 mod data;
 mod disks;
+mod distribution;
+mod files;
 mod replace;
 mod rescue;
 mod services;
@@ -32,6 +40,10 @@ mod verify;
 
 /// The id of the step in which the hosts get the new data.
 pub(crate) const SEND: &str = "send";
+/// The ID of the step in which the hosts receive their files.
+pub(crate) const STAGE_FILES: &str = "stage-files";
+/// The ID of the last step.
+pub(crate) const RESUME_BACKUPS: &str = "resume-backups";
 
 /// One step of a run. Its hosts work on it at the same time.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -111,47 +123,75 @@ pub fn list_steps(plan: &RecoveryPlan) -> Vec<RunStep> {
     for builder in builders.iter().filter(|builder| plan.is_rescue_source(builder.host)) {
         steps.extend(builder.rescue_steps());
     }
+    let where_needed = |id, title, build: &dyn Fn(&StepBuilder<'_>) -> Option<HostCommands>| {
+        script_step(id, title, builders.iter().filter_map(build))
+    };
     steps.extend([
         new_step(
             SEND,
             "Stage the new data next to the old data",
             if plan.pull.is_some() { StepKind::Script } else { StepKind::Send },
-            members().map(|builder| match &plan.pull {
-                Some(pull) => builder.fetch_and_restore(pull),
-                None => builder.finish_sent_data(),
+            members().filter(|builder| !builder.joins() && !plan.files_only).map(|builder| {
+                match &plan.pull {
+                    Some(pull) => builder.fetch_and_restore(pull),
+                    None => builder.finish_sent_data(),
+                }
             }),
         ),
-        script_step(
-            "stop-clients",
-            "Stop the etcd clients",
-            builders
-                .iter()
-                .filter(|builder| builder.clients_to_stop().next().is_some())
-                .map(StepBuilder::stop_clients),
-        ),
+        where_needed(STAGE_FILES, "Stage the hosts' files", &|it| it.stage_files()),
+        where_needed("pause-backups", "Pause the backups", &|it| {
+            it.pause_backups().filter(|_| !plan.files_only)
+        }),
+        where_needed("stop-clients", "Stop the etcd clients", &|it| {
+            it.clients_to_stop().next().map(|_| it.stop_clients())
+        }),
         script_step("stop-etcd", "Stop etcd", builders.iter().map(StepBuilder::stop_etcd)),
-        script_step(
-            "set-aside",
-            "Move the old data aside",
-            builders.iter().map(StepBuilder::set_aside),
-        ),
-        script_step("swap-in", "Move the new data into place", members().map(StepBuilder::swap_in)),
-        script_step("start-etcd", "Start all members", members().map(StepBuilder::start_etcd)),
-        new_step(
-            "verify",
-            "Wait for the cluster and verify it against the backup",
-            StepKind::Verify,
-            members().map(StepBuilder::verify_by_hand),
-        ),
+        where_needed("set-aside", "Move the old data aside", &|it| {
+            (!plan.files_only).then(|| it.set_aside())
+        }),
+        where_needed("install-files", "Install the hosts' files", &|it| it.install_files()),
     ]);
-    steps.extend(start_client_steps(&members().collect::<Vec<_>>()));
+    let verify = new_step(
+        "verify",
+        "Wait for the cluster and verify it against the backup",
+        StepKind::Verify,
+        members().map(StepBuilder::verify_by_hand),
+    );
+    let resume = where_needed(RESUME_BACKUPS, "Resume the backups", &|it| it.resume_backups());
+    if plan.files_only {
+        steps.push(script_step(
+            "release",
+            "Leave etcd stopped",
+            members().map(StepBuilder::release_services),
+        ));
+    } else if plan.is_rancher() {
+        steps.extend(distribution::list_rancher_steps(&builders));
+        steps.extend([verify, resume]);
+    } else {
+        steps.extend([
+            where_needed("hold-manifests", "Move your k0s manifests aside", &|it| {
+                it.hold_manifests()
+            }),
+            script_step(
+                "swap-in",
+                "Move the new data into place",
+                members().map(StepBuilder::swap_in),
+            ),
+            script_step("start-etcd", "Start all members", members().map(StepBuilder::start_etcd)),
+            verify,
+            where_needed("wait", "Wait for the API servers", &|it| it.wait_until_ready()),
+        ]);
+        steps.extend(start_client_steps(&members().collect::<Vec<_>>()));
+        steps.push(resume);
+    }
     steps.retain(|step| !step.hosts.is_empty());
     steps
 }
 
 /// Shell expression: exit 0 if the host already has its new data.
 pub(crate) fn test_has_new_data(plan: &RecoveryPlan, host: &ResolvedHost) -> String {
-    StepBuilder::new(0, plan, host).test_has_new_data()
+    let builder = StepBuilder::new(0, plan, host);
+    if builder.joins() { "true".to_owned() } else { builder.test_has_new_data() }
 }
 
 /// Commands that create the parent folders of the new directories.
@@ -190,6 +230,14 @@ impl<'a> StepBuilder<'a> {
 
     fn new_commands(&self, check: String, run: String, undo: String) -> HostCommands {
         HostCommands { host: self.number, check, run, undo, by_hand: None }
+    }
+
+    /// A step whose result may change once services run, so that a file records its completion.
+    fn run_once(&self, id: &str, functions: &str, run: &str, undo: &str) -> HostCommands {
+        let done = format!("{}/{id}.done", self.run_dir);
+        let run = format!("{functions}{run}\ntouch {done}\n{}", sync_file(&done));
+        let undo = if undo.is_empty() { String::new() } else { format!("{functions}{undo}") };
+        self.new_commands(format!("[ -e {done} ]"), run, undo)
     }
 
     /// Shell expression: exit 0 if the run has started etcd with the new data, and has not stopped it since.

@@ -159,6 +159,8 @@ impl ClusterSurvey {
             other_backup: None,
             replace: None,
             pull: None,
+            setups: BTreeMap::new(),
+            files_only: false,
             agent,
             facts: self.facts,
             spec,

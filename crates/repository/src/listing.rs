@@ -33,7 +33,7 @@ mod shared_name;
 mod window;
 
 pub(crate) use descent::IN_USE_FOR;
-pub use files::{FoundFiles, find_host_address};
+pub use files::{FoundFiles, find_host_address, is_local};
 pub use find::{FindError, FoundBackup, Target, UnfitReason};
 pub use order::{FallenRevision, Timeline};
 pub use rollback::is_bump;

@@ -3,8 +3,8 @@
 //! Access keys go into files, because the daemon rereads those after a rotation. Other variables
 //! go into the unit's environment file.
 
-use crate::{Change, FileContent, SetupWarning};
-use settings::ENVIRONMENT_FILE;
+use crate::{Change, FileContent, SetupWarning, sheet::OPTION_VARIABLES};
+use settings::{ENVIRONMENT_FILE, RepositorySettings, split_store_url};
 use std::{collections::BTreeMap, fs, os::unix::fs::MetadataExt, path::Path};
 
 /// The entries of `credential-files`.
@@ -33,6 +33,26 @@ pub(crate) fn key_variables(url: &str) -> impl Iterator<Item = (&'static str, &'
     let names = stores::credential_variables(url);
     let provider = KEY_VARIABLES.into_iter().find(|provider| names.contains(&provider[0]));
     FILE_NAMES.into_iter().zip(provider.into_iter().flatten())
+}
+
+/// Returns the variables with which `init` on another host reaches the store as this process does.
+/// That host's config file may rely on variables for options that are in `url`.
+pub fn list_store_variables(
+    url: &str,
+    configured: Option<&RepositorySettings>,
+) -> BTreeMap<String, String> {
+    let names = stores::portable_credential_variables(url).iter();
+    let mut variables: Vec<_> = names.map(|name| (*name, std::env::var(name).ok())).collect();
+    for (file, name) in key_variables(url) {
+        let text =
+            configured.and_then(|it| userfile::read_text(it.credential_files.get(file)?).ok());
+        variables.push((name, text.map(|text| text.trim().to_owned())));
+    }
+    let (_, options) = split_store_url(url, &BTreeMap::new());
+    let of_scheme =
+        OPTION_VARIABLES.iter().filter(|(scheme, ..)| url.starts_with(&format!("{scheme}:")));
+    variables.extend(of_scheme.map(|(_, option, names)| (names[0], options.get(*option).cloned())));
+    variables.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).collect()
 }
 
 /// Returns the variables that the service will have once `changes` are made.

@@ -8,7 +8,7 @@ use hosts::{
         distribution::{self, DistributionEtcd, port_of},
         visit_this_host,
     },
-    platform::Installation,
+    platform::Platform,
     spec::Service,
 };
 use std::path::{Path, PathBuf};
@@ -21,16 +21,12 @@ pub(crate) struct LocalEtcd {
     pub(crate) manager: Manager,
     /// Client URLs to try, in order.
     pub(crate) endpoints: Vec<String>,
-    pub(crate) peer_urls: Vec<String>,
+
     pub(crate) tls: TlsOptions,
     pub(crate) data_dir: Option<PathBuf>,
     pub(crate) wal_dir: Option<PathBuf>,
     /// Files that a restore on a new machine needs.
     pub(crate) include: Vec<PathBuf>,
-    /// Units that use etcd, in the order in which they start.
-    pub(crate) client_units: Vec<String>,
-    /// The readiness URL of the API server on this host.
-    pub(crate) ready_url: Option<String>,
 }
 
 /// What starts and stops etcd.
@@ -38,7 +34,7 @@ pub(crate) struct LocalEtcd {
 pub(crate) enum Manager {
     Service(Service),
     /// A Kubernetes distribution.
-    Platform(Box<Installation>),
+    Platform(Platform),
     #[default]
     Unknown,
 }
@@ -79,7 +75,7 @@ impl LocalEtcd {
     fn from_distribution(etcd: DistributionEtcd, root: &Path) -> Self {
         Self {
             title: etcd.installation.platform.name().to_owned(),
-            manager: Manager::Platform(Box::new(etcd.installation)),
+            manager: Manager::Platform(etcd.installation.platform),
             endpoints: etcd.endpoints,
             tls: etcd.certificates.into(),
             data_dir: etcd.data_dir,
@@ -107,20 +103,18 @@ impl LocalEtcd {
             title: etcd.title.clone(),
             manager: etcd.service.clone().map_or(Manager::Unknown, Manager::Service),
             endpoints,
-            peer_urls: etcd.config.peer_urls(),
+
             include: include::for_etcd(etcd, &tls, &client_units, root),
             tls,
             data_dir: etcd.data_dir.clone(),
             wal_dir: etcd.wal_dir.clone(),
-            client_units,
-            ready_url: report.clients.iter().find_map(|client| client.ready.clone()),
         }
     }
 
     /// The cluster's name in the repository, unless the user chooses one.
     pub(crate) fn default_name(&self) -> String {
         match &self.manager {
-            Manager::Platform(installation) => installation.platform.id().to_owned(),
+            Manager::Platform(platform) => platform.id().to_owned(),
             Manager::Service(Service::StaticPod(_)) => "kubernetes".to_owned(),
             _ => "etcd".to_owned(),
         }
@@ -145,6 +139,7 @@ fn explain_absence(report: &HostReport, root: &Path) -> SetupError {
 mod tests {
     use super::*;
     use distribution::below;
+    use hosts::platform::Installation;
     use std::fs;
 
     fn host(files: &[&str]) -> tempfile::TempDir {

@@ -37,6 +37,7 @@ use settings::DEFAULT_FILE as CONFIG_FILE;
 
 pub use change::{Change, FileContent};
 pub use check::{ConfigCheck, probe_inside_service};
+pub use credentials::list_store_variables;
 pub use error::SetupError;
 pub use plan::{SetupPlan, SetupRequest};
 pub use service::UNIT;

@@ -97,10 +97,10 @@ impl SetupPlan {
             draft.changes.push(Change::StartService);
         }
         let environment = crate::credentials::service_variables(&draft.changes);
-        let Draft { settings, cluster, etcd, live, .. } = &draft;
+        let Draft { settings, cluster, etcd, .. } = &draft;
         Ok(Self {
             found: draft.describe_etcd(),
-            sheet: sheet::render(settings, cluster, etcd, live, &environment),
+            sheet: sheet::render(settings, cluster, &etcd.manager, &environment),
             cluster: draft.cluster.name,
             config: draft.config,
             changes: draft.changes,

@@ -109,7 +109,7 @@ impl Etcd {
     }
 
     /// Where they are on the tests' hosts: 3.4 is installed there, as Debian has it, and the others lie beside it.
-    pub(crate) fn folder_on_host(self) -> &'static str {
+    pub fn folder_on_host(self) -> &'static str {
         match self {
             Self::V3_4 => "/usr/bin",
             Self::V3_5 => "/opt/etcd-3.5",

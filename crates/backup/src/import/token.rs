@@ -12,8 +12,13 @@ pub struct BootstrapKeys(BTreeSet<Vec<u8>>);
 impl BootstrapKeys {
     /// Reads the keys that exist at the snapshot's revision.
     pub fn read(snapshot: &Snapshot<Verified>) -> Self {
+        Self::read_database(&snapshot.db())
+    }
+
+    /// The same for a database that was built from a snapshot.
+    pub fn read_database(db: &bolt::Db<'_>) -> Self {
         let mut hashes = BTreeSet::new();
-        let keys = snapshot.db().bucket(bucket::KEY).ok().flatten();
+        let keys = db.bucket(bucket::KEY).ok().flatten();
         for record in keys.iter().flat_map(records).map_while(Result::ok) {
             let hash = record.user_key().ok().and_then(|key| key.strip_prefix(b"/bootstrap/"));
             match hash.filter(|hash| hash.iter().all(u8::is_ascii_hexdigit)) {

@@ -38,6 +38,18 @@ pub struct KnownMembers {
     pub members: Vec<KnownMember>,
 }
 
+impl From<&repository::Manifest> for KnownMembers {
+    fn from(manifest: &repository::Manifest) -> Self {
+        let members = manifest.etcd.members.iter().map(|member| KnownMember {
+            name: member.name.clone(),
+            peer_urls: member.peer_urls.clone(),
+            client_urls: member.client_urls.clone(),
+            learner: member.learner,
+        });
+        Self { source: format!("the backup {}", manifest.id), members: members.collect() }
+    }
+}
+
 /// A member of etcd's own member list.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KnownMember {

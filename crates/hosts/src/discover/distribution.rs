@@ -2,8 +2,8 @@
 
 use crate::{
     discover::HostReport,
-    platform::{Installation, Platform, read_rancher_data_dir},
-    spec::ClientCertificates,
+    platform::{Installation, Platform, is_recoverable, read_rancher_data_dir},
+    spec::{ClientCertificates, EtcdSettings, Service},
 };
 use std::{
     fs,
@@ -134,6 +134,27 @@ pub fn find(report: &HostReport, root: &Path) -> Option<DistributionEtcd> {
             files,
         })
     })
+}
+
+impl Installation {
+    /// How `recover` controls its etcd. Returns none if only a printed procedure restores it.
+    pub fn to_settings(&self) -> Option<EtcdSettings> {
+        let layout = LAYOUTS
+            .iter()
+            .find(|it| it.platform == self.platform && is_recoverable(it.platform))?;
+        let client = self.dir.join(layout.client);
+        let [cert, key] = ["crt", "key"].map(|suffix| Some(client.with_added_extension(suffix)));
+        Some(EtcdSettings {
+            data_dir: self.etcd_dir(),
+            service: Some(Service::Systemd(self.unit.clone())),
+            certificates: Some(ClientCertificates {
+                ca: Some(self.dir.join(layout.ca)),
+                cert,
+                key,
+            }),
+            ..EtcdSettings::default()
+        })
+    }
 }
 
 /// Returns a distribution that is installed, for a host on which [`find`] found no etcd.

@@ -2,7 +2,8 @@
 # Tells how etcd runs on this host. Reads only. Nothing secret is printed: see redact.
 #
 # `more`, set before this text, names what else to look at, one a line: "file PATH", "variables PATTERN", "lines PATH",
-# "program PATH", "directory PATH", "platform PATH". "only PATH" omits the processes of etcd that do not have this file open.
+# "program PATH", "directory PATH", "platform PATH", "version PATH".
+# "only PATH" omits the processes of etcd that do not have this file open.
 #
 # What it prints: lines "@KIND NAME", each followed by lines of text behind a bar. The last line is "@end".
 export LC_ALL=C
@@ -230,7 +231,7 @@ pods() { # FOLDER: kubelet takes every file whose name does not begin with a dot
     if has_etcd "$path"; then show pod "$path" "$(text "$path")"; continue; fi
     section manifest "$path"
     {
-      grep -oE -e '--(secure-port|etcd-servers)=[^ "]+' "$path"
+      grep -oE -e '--(secure-port|bind-address|etcd-servers)=[^ "]+' "$path"
       grep -oE '(^ *-|\[|,) *["'\'']?(/[^ "'\'',]*/)?kube-(apiserver|controller-manager|scheduler)["'\'']?( *[],]|$)' "$path" |
         grep -oE 'kube-[a-z-]*' | head -n 1 | sed 's/^/program=/'
     } | body
@@ -264,7 +265,8 @@ main() {
 section system
 {
   echo "hostname=$(hostname 2>/dev/null || cat /proc/sys/kernel/hostname)"
-  echo "machine=$(uname -m)"
+  { ip -o address | awk '{print $4}'; hostname -I | tr ' ' '\n'; } 2>/dev/null | sed 's#/.*##; s/^/address=/'
+    echo "machine=$(uname -m)"
   echo "kernel=$(uname -r)"
   echo "machine-id=$(cat /etc/machine-id 2>/dev/null)"
   echo "boot-id=$(tr -d - </proc/sys/kernel/random/boot_id 2>/dev/null)"
@@ -295,7 +297,7 @@ FOLDERS
 # Kubernetes' own units.
 for unit in kube-apiserver kube-scheduler kube-controller-manager kubelet; do state "$unit.service" ''; done
 section manifest kube-apiserver.service
-unit_text kube-apiserver.service | grep -oE -e '--(secure-port|etcd-servers)[= ][^ "\\]+' | body
+unit_text kube-apiserver.service | grep -oE -e '--(secure-port|bind-address|etcd-servers)[= ][^ "\\]+' | body
 
 # Containers that docker keeps by itself.
 for path in /var/lib/docker/containers/*/config.v2.json; do
@@ -351,6 +353,7 @@ $({
   printf '%s\n' "$pool" | grep -oE '/[A-Za-z0-9_./-]*/etcd([^A-Za-z0-9_./-]|$)' | grep -oE '.*/etcd'
 } 2>/dev/null | sort -u)
 PROGRAMS
-section end
+wanted version
+  section end
 }
 main </dev/null

@@ -25,7 +25,7 @@ use crate::platform::{Installation, Platform};
 use crate::spec::{ClientCertificates, ClientService, Service};
 use etcd_launch::{ConfigFileError, EtcdConfig, Launch, etcd_version_of_image};
 use files::InventoryFiles;
-use std::{collections::BTreeMap, path::PathBuf};
+use std::{collections::BTreeMap, net::IpAddr, path::PathBuf};
 
 /// Settings whose value the user must find out if only the running system could tell it.
 const NEEDED_SETTINGS: [&str; 7] = [
@@ -59,6 +59,8 @@ pub struct HostReport {
     pub host: String,
     /// The name that it gives itself.
     pub hostname: String,
+    /// Its IP addresses.
+    pub addresses: Vec<IpAddr>,
     /// The etcd that is to be recovered.
     pub etcd: Option<HostEtcd>,
     /// The host's other etcds, if it is not certain which one is meant.
@@ -121,6 +123,7 @@ pub fn examine_host(host: &str, inventory: &HostInventory) -> HostReport {
     let mut report = HostReport {
         host: host.to_owned(),
         hostname: inventory.system.get("hostname").unwrap_or_default().to_owned(),
+        addresses: inventory.system.get_all("address").flat_map(str::parse).collect(),
         ..HostReport::default()
     };
     let platforms = inventory.system.get_all("platform").filter_map(Platform::by_name);

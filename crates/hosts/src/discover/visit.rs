@@ -4,7 +4,8 @@
 use super::finding::Finding;
 use super::gather::{ANSWER_BYTES_MAX, HostInventory, gather_script};
 use super::host::{HostReport, examine_host};
-use crate::spec::{ClusterSpec, HostSpec, SshSettings};
+use super::overlay::FileOverlay;
+use crate::spec::SshSettings;
 use crate::ssh::{HostError, RemoteHost, SshConnections};
 use advice::Explain;
 use futures::future::join_all;
@@ -14,12 +15,8 @@ use tokio::process::Command;
 /// Visits all hosts at once, and reports on them in the order of `hosts`. A host that does not answer has a report that says so.
 pub async fn visit_hosts(ssh: &SshSettings, hosts: &[String]) -> io::Result<Vec<HostReport>> {
     let connections = SshConnections::new()?;
-    let hosts = hosts.iter().map(|host| HostSpec { host: host.clone(), ..HostSpec::default() });
-    let spec = ClusterSpec { ssh: ssh.clone(), hosts: hosts.collect(), ..ClusterSpec::default() };
-    let visits = spec.resolve_hosts().into_iter().enumerate().map(async |(number, host)| {
-        visit_host(&connections.remote_host(number, &host), host.host).await
-    });
-    Ok(join_all(visits).await)
+    let (remotes, overlay) = (connections.remote_hosts(ssh, hosts), FileOverlay::default());
+    Ok(join_all(remotes.iter().map(|remote| visit_host(remote, &overlay))).await)
 }
 
 /// How often a host is asked at most. A unit may refer to a script, that to a file of variables, that to a config file, and that to
@@ -44,26 +41,32 @@ async fn visit_here(wanted: Vec<String>) -> HostReport {
         let output = output.map_err(|error| format!("cannot run sh: {error}"))?;
         Ok(String::from_utf8_lossy(&output.stdout).into_owned())
     };
-    visit("this host".to_owned(), wanted, run).await
+    visit("this host".to_owned(), wanted, &FileOverlay::default(), run).await
 }
 
-async fn visit_host(remote: &RemoteHost, host: String) -> HostReport {
+/// Reports on a host as it will be once the files of `overlay` are installed.
+pub async fn visit_host(remote: &RemoteHost, overlay: &FileOverlay) -> HostReport {
     let run = |script: String| async move {
         remote.run_script(&script).await.map_err(|error| match error {
             HostError::SudoNeedsTty { .. } => format!("{error}; {}", error.advice().text(|_| None)),
             _ => error.to_string(),
         })
     };
-    visit(host, Vec::new(), run).await
+    visit(remote.label().to_owned(), overlay.list_requests(), overlay, run).await
 }
 
 /// `run` runs a script on the host and returns its output.
-async fn visit<F>(host: String, mut wanted: Vec<String>, run: impl Fn(String) -> F) -> HostReport
+async fn visit<F>(
+    host: String,
+    mut wanted: Vec<String>,
+    overlay: &FileOverlay,
+    run: impl Fn(String) -> F,
+) -> HostReport
 where
     F: Future<Output = Result<String, String>>,
 {
     let script = gather_script(wanted.iter().map(String::as_str));
-    let mut report = match examine_answer(&host, run(script).await) {
+    let mut report = match examine_answer(&host, overlay, run(script).await) {
         Ok(report) => report,
         Err(why) => {
             let finding = Finding::Unreachable { host: host.clone(), why };
@@ -80,7 +83,7 @@ where
             break;
         }
         let script = gather_script(wanted.iter().map(String::as_str));
-        match examine_answer(&host, run(script).await) {
+        match examine_answer(&host, overlay, run(script).await) {
             Ok(next) => report = next,
             Err(_) => break,
         }
@@ -88,11 +91,16 @@ where
     report
 }
 
-fn examine_answer(host: &str, answer: Result<String, String>) -> Result<HostReport, String> {
+fn examine_answer(
+    host: &str,
+    overlay: &FileOverlay,
+    answer: Result<String, String>,
+) -> Result<HostReport, String> {
     let answer = answer?;
     if u64::try_from(answer.len()).unwrap_or(u64::MAX) > ANSWER_BYTES_MAX {
         return Err("the response is too long".to_owned());
     }
-    let inventory = HostInventory::parse(&answer).map_err(|error| error.to_string())?;
+    let mut inventory = HostInventory::parse(&answer).map_err(|error| error.to_string())?;
+    overlay.apply(&mut inventory);
     Ok(examine_host(host, &inventory))
 }

@@ -1,4 +1,4 @@
-//! A restore procedure as data, and its two text forms.
+//! A restore procedure as data, and as text.
 
 use super::{Installation, Platform, steps};
 use crate::spec::{SshSettings, WantedMember};
@@ -28,8 +28,6 @@ pub struct ProcedureInput {
     pub source: ExportSource,
     /// How the hosts are reached.
     pub ssh: SshSettings,
-    /// Whether the procedure is run on `first` itself.
-    pub is_local: bool,
 }
 
 /// The steps that restore a platform's cluster.
@@ -54,9 +52,6 @@ pub struct Step {
     pub notes: Vec<String>,
     /// The commands, in order.
     pub commands: Vec<Commands>,
-    /// Whether a person must first wait for something, or decide.
-    #[serde(skip)]
-    pub(super) is_manual: bool,
 }
 
 /// Shell commands that are the same for some hosts.
@@ -78,7 +73,7 @@ impl ProcedureInput {
     ) -> Option<Self> {
         let rank = |host: &Installation| (!host.is_inspected, host.join.is_some(), !host.has_data);
         let first = (0..hosts.len()).min_by_key(|&index| rank(&hosts[index]))?;
-        Some(Self { first: hosts.remove(first), others: hosts, source, ssh, is_local: false })
+        Some(Self { first: hosts.remove(first), others: hosts, source, ssh })
     }
 
     pub(super) fn all(&self) -> impl Iterator<Item = &Installation> {
@@ -104,6 +99,10 @@ impl Procedure {
             let hosts = assumed.join(", ");
             warnings.push(format!("Check the paths and units for {hosts}: they are assumed."));
         }
+        let survivor = input.all().find(|host| host.has_data && input.source.member.is_none());
+        warnings.extend(survivor.map(|Installation { host, .. }| {
+format!("{host} still has data, which may be newer than the backup. To restore that instead, add --from-member {host}.")
+}));
         let (requirements, mut steps) = steps::list(input);
         steps.retain(|step| !step.commands.is_empty());
         Self { platform, warnings, requirements, steps }
@@ -111,61 +110,29 @@ impl Procedure {
 
     /// The procedure as a document.
     pub fn to_text(&self) -> String {
-        self.lines(None).into_iter().map(|(line, _)| line + "\n").collect()
-    }
-
-    /// The procedure as shell code for `host`. Everything is commented out from the first step
-    /// that involves another host or a decision, so pasting all of it skips nothing.
-    pub fn to_script(&self, host: &str) -> String {
-        let lines = self.lines(Some(host)).into_iter().map(|(line, runs)| match runs {
-            true => line.trim_start().to_owned(),
-            false => format!("# {}", one_line(&line)).trim_end().to_owned(),
-        });
-        lines.collect::<Vec<_>>().join("\n")
-    }
-
-    /// Returns each line, and whether a script for `host` runs it.
-    fn lines(&self, host: Option<&str>) -> Vec<(String, bool)> {
-        let text = |line: String| (one_line(&line), false);
-        let mut lines = vec![text(format!("Restore procedure for {}", self.platform.name()))];
-        lines.extend(self.warnings.iter().cloned().map(text));
-        lines.extend([String::new(), "Have at hand:".to_owned()].map(text));
-        lines.extend(self.requirements.iter().map(|it| text(format!("  - {it}"))));
-        let mut runs = host.is_some();
+        let mut lines = vec![format!("Restore procedure for {}", self.platform.name())];
+        lines.extend(self.warnings.iter().cloned());
+        lines.extend([String::new(), "Have at hand:".to_owned()]);
+        lines.extend(self.requirements.iter().map(|it| format!("  - {it}")));
         for (number, step) in (1..).zip(&self.steps) {
-            lines.push(text(String::new()));
-            let mut hosts = step.commands.iter().flat_map(|commands| &commands.hosts);
-            if runs && (step.is_manual || hosts.any(|it| Some(it.as_str()) != host)) {
-                runs = false;
-                lines.push(text("Run the remaining steps manually, one at a time.".to_owned()));
-            }
-            lines.push(text(format!("{number}. {}", step.title)));
-            lines.extend(step.notes.iter().map(|note| text(format!("   {note}"))));
+            lines.extend([String::new(), format!("{number}. {}", step.title)]);
+            lines.extend(step.notes.iter().map(|note| format!("   {note}")));
             for Commands { hosts, script } in &step.commands {
-                match hosts.join(", ").as_str() {
-                    _ if runs => {}
-                    "" => lines.push(text("   On this machine:".to_owned())),
-                    hosts => lines.push(text(format!("   On {hosts}, as root:"))),
-                }
-                lines.extend(script.lines().map(|line| (format!("     {line}"), runs)));
+                lines.push(match hosts.join(", ").as_str() {
+                    "" => "   On this machine:".to_owned(),
+                    hosts => format!("   On {hosts}, as root:"),
+                });
+                lines.extend(script.lines().map(|line| format!("     {line}")));
             }
         }
-        lines
+        // Names come from hosts and backups, and must not add lines.
+        lines.iter().map(|line| line.replace(char::is_control, " ") + "\n").collect()
     }
-}
-
-/// Names come from hosts and backups, and a line break in one would end its comment.
-fn one_line(text: &str) -> String {
-    text.replace(char::is_control, " ")
 }
 
 impl Step {
     pub(super) fn new(title: &str) -> Self {
         Self { title: title.to_owned(), ..Self::default() }
-    }
-
-    pub(super) fn manual(title: &str) -> Self {
-        Self { is_manual: true, ..Self::new(title) }
     }
 
     pub(super) fn note(mut self, note: impl Into<String>) -> Self {

@@ -10,7 +10,7 @@ const TALOS_DATA: &str = "etcd.old/source";
 const MEMBER_HOST: &str = "MEMBER_HOST";
 /// The directories in `manifests` that k0s generates. It creates them before it fills them, and
 /// deletes the objects of an empty one, so they are not set aside with the user's.
-const K0S_STACKS: &str = "api-config autopilot bootstraprbac calico calico_init coredns etcd \
+pub const K0S_STACKS: &str = "api-config autopilot bootstraprbac calico calico_init coredns etcd \
     etcd-member helm konnectivity kubeproxy kuberouter metrics metricserver windows";
 /// OpenShift has this script from 4.18, which also changed the restore procedure.
 const DISABLE_ETCD: &str = "/usr/local/bin/disable-etcd.sh";
@@ -73,12 +73,13 @@ fn rancher(input: &ProcedureInput) -> Vec<Step> {
         .note("On the first server, the restore itself renames server/db/etcd to etcd-old-TIME.")
         .on([first], |host| copy_aside(host, &["server/tls", "server/cred", "server/token"]))
         .on(&input.others, |host| move_aside(host, &["server/db"]));
+    let (snapshot, token) = (format!("{COPY}/snapshot.db"), format!("{COPY}/snapshot.db.token"));
     let restore = Step::new("Restore on the first server")
         .note("The reset ends with \"restart without --cluster-reset flag now\".")
         .note("Every server applies its server/manifests over the restored point: first move away your files that differ from that time.")
-        .on([first], |host| format!("{} && {}", cluster_reset(host), host.start_command()));
+        .on([first], |host| format!("{} && {}", cluster_reset(host, &snapshot, &token), host.start_command()));
     let port = if platform == Platform::K3s { 6443 } else { 9345 };
-    let mut rejoin = Step::manual("Rejoin the other servers, one at a time").note(
+    let mut rejoin = Step::new("Rejoin the other servers, one at a time").note(
         "If one reports files as \"newer than datastore\", move them aside and start it again.",
     );
     for Installation { host, join, config, is_inspected, .. } in &input.others {
@@ -109,10 +110,9 @@ fn rancher(input: &ProcedureInput) -> Vec<Step> {
     ]
 }
 
-/// The reset of k3s or RKE2, with the unit's environment and arguments.
-fn cluster_reset(host: &Installation) -> String {
+/// The reset of k3s or RKE2, with the unit's environment and arguments. The paths are quoted.
+pub fn cluster_reset(host: &Installation, snapshot: &str, token: &str) -> String {
     let variable = host.platform.name().to_uppercase() + "_TOKEN";
-    let token = format!("{COPY}/snapshot.db.token");
     let files = host.environment_files.iter().map(|file| format!("  . {}\n", quote(file)));
     let files: String = files.collect();
     let arguments: String = host.arguments.iter().map(|word| format!(" {}", quote(word))).collect();
@@ -127,7 +127,7 @@ fn cluster_reset(host: &Installation) -> String {
     {variable}=$(cat \"${variable}_FILE\")
   fi
   {} server{arguments} --data-dir {}{no_server} \\
-    --cluster-reset --cluster-reset-restore-path={COPY}/snapshot.db --etcd-s3=false
+    --cluster-reset --cluster-reset-restore-path={snapshot} --etcd-s3=false
 )",
         quote(&host.program),
         quote_path(&host.dir),
@@ -159,7 +159,7 @@ fn k0s(input: &ProcedureInput) -> Vec<Step> {
     let create =
         format!("{k0s} token create --role controller --expiry 1h --wait --data-dir {dir}");
     let create = remote(input, first, &create);
-    let mut rejoin = Step::manual("Rejoin the other controllers, one at a time")
+    let mut rejoin = Step::new("Rejoin the other controllers, one at a time")
         .note("A controller that starts without a valid join token creates an empty cluster.")
         .note(format!(
             "Before the next one, wait until `{k0s} etcd member-list` on {} shows it.",
@@ -180,7 +180,7 @@ fn k0s(input: &ProcedureInput) -> Vec<Step> {
         let store = remote(input, host, &format!("install -D -m 600 /dev/stdin {file}"));
         rejoin = rejoin.here(format!("{create} |\n  {store}")).on([host], |_| start.clone());
     }
-    let manifests = Step::manual("Put back your own manifests, after checking them")
+    let manifests = Step::new("Put back your own manifests, after checking them")
         .note("k0s applies them over the restored point, and deletes the objects that a directory no longer lists.")
         .note(format!("Each host's are in manifests.old (after several attempts, manifests.old.~1~), and the backup's in {COPY}/k0s/manifests."))
         .note(format!("For each DIR of yours, check `{k0s} kubectl diff -f DIR`, then copy DIR into manifests."))
@@ -226,17 +226,17 @@ fn talos(input: &ProcedureInput) -> Vec<Step> {
         export(input, "snapshot.db"),
         Step::new("Keep the old data, because the next step erases it")
             .here(format!("mkdir -p -m 700 etcd.old\n{}", keep.collect::<Vec<_>>().join("\n"))),
-        Step::manual("Stop etcd and erase its data on every control plane node")
+        Step::new("Stop etcd and erase its data on every control plane node")
             .note("This erases all of /var. If etcd has its own partition, add ETCD to the labels.")
             .here(format!(
                 "{all} reset --graceful=false --reboot --system-labels-to-wipe EPHEMERAL"
             )),
-        Step::manual("Wait until etcd is in the state Preparing on every node")
+        Step::new("Wait until etcd is in the state Preparing on every node")
             .here(format!("{all} service etcd")),
         Step::new("Upload the snapshot and restore it on one node")
             .note("The other nodes rejoin automatically. Do not bootstrap them.")
             .here(format!("{first} bootstrap --recover-from export/snapshot.db")),
-        Step::manual("Check the cluster").here(format!("{first} etcd members\n{first} health")),
+        Step::new("Check the cluster").here(format!("{first} etcd members\n{first} health")),
     ]
 }
 
@@ -258,7 +258,7 @@ fn openshift(input: &ProcedureInput) -> Vec<Step> {
     vec![
         export(input, "backup"),
         copy(input),
-        Step { is_manual: true, ..stop },
+        stop,
         Step::new("Keep the old data for an undo")
             .note("Before 4.18, the other hosts must also be left without data and a control plane.")
             .on([&input.first], |host| copy_aside(host, &data))
@@ -273,17 +273,17 @@ fn openshift(input: &ProcedureInput) -> Vec<Step> {
         Step::new("Restore on the recovery host")
             .note("With a cluster-wide proxy, first export HTTP_PROXY, HTTPS_PROXY and NO_PROXY.")
             .on([&input.first], |_| format!("/usr/local/bin/cluster-restore.sh {COPY}/backup")),
-        Step::manual("When the API responds, let the etcd operator rejoin the other hosts")
+        Step::new("When the API responds, let the etcd operator rejoin the other hosts")
             .note("This turns the quorum guard off until the cluster is stable.")
             .here(overrides("{\"useUnsupportedUnsafeNonHANonProductionUnstableEtcd\": true}")),
-        Step::manual("Only before 4.18: restart the kubelets, and redeploy the control plane")
+        Step::new("Only before 4.18: restart the kubelets, and redeploy the control plane")
             .note("After each patch, wait until `oc get KIND/cluster -o yaml` shows AllNodesAtLatestRevision.")
             .note("That release's documentation has further steps for the network plugin and for lost machines.")
             .on(input.all(), |_| "systemctl restart kubelet".to_owned())
             .here(redeploy.join("\n")),
-        Step::manual("Turn the quorum guard back on")
+        Step::new("Turn the quorum guard back on")
             .here(format!("oc adm wait-for-stable-cluster\n{}", overrides("null"))),
-        Step::manual("Check the cluster, and approve pending node certificates")
+        Step::new("Check the cluster, and approve pending node certificates")
             .here("oc get nodes\noc get pods -n openshift-etcd\noc get csr"),
     ]
 }
@@ -312,18 +312,18 @@ fn kops(input: &ProcedureInput) -> Vec<Step> {
     let ctl = format!("etcd-manager-ctl --backup-store={store}");
     vec![
         export(input, "backup"),
-        Step::manual("Note etcd-manager's latest backup: restoring it is the only undo")
+        Step::new("Note etcd-manager's latest backup: restoring it is the only undo")
             .here(format!("{ctl} list-backups")),
-        Step::manual("Copy the export into the backup store of the main cluster")
+        Step::new("Copy the export into the backup store of the main cluster")
             .note("For another kind of store, use its own copy command. The events cluster is not restored.")
             .here(format!("{upload} {store}/")),
         Step::new("Request the restore").here(format!("{ctl} restore-backup \"$(ls export/backup)\"")),
         Step::new("Stop etcd-manager, which restarts, restores the backup and rejoins all members")
             .on(input.all(), |_| format!("{STOP_LIFEBOAT}\n{}", stop_containers("^etcd-manager"))),
-        Step::manual("When /var/log/etcd.log on one host reports the restored keys, restart the clients")
+        Step::new("When /var/log/etcd.log on one host reports the restored keys, restart the clients")
             .note("etcd-manager copies only keys and values, so the revision falls. Also restart every kubelet and controller.")
             .on(input.all(), |_| stop_containers("^kube-(apiserver|controller-manager|scheduler)$")),
-        Step::manual("Check the cluster")
+        Step::new("Check the cluster")
             .note("Leases are not restored. If an old address is listed, delete its key below /registry/masterleases/ in etcd.")
             .here("kops validate cluster --wait 10m\nkubectl get endpoints kubernetes"),
     ]
@@ -433,7 +433,7 @@ fn write_export(input: &ProcedureInput, title: &str, command: impl Fn(&str) -> S
 }
 
 fn member_step(input: &ProcedureInput, host: &Installation) -> Step {
-    let step = Step::manual("Export the member's data");
+    let step = Step::new("Export the member's data");
     match &input.source.member {
         _ if host.host != MEMBER_HOST => step,
         Some(WantedMember::Named(name)) => {
@@ -459,10 +459,7 @@ fn copy(input: &ProcedureInput) -> Step {
             .note(format!(r"(cd {COPY}/files && find -L . -type f ! -exec cmp -s {{}} /{{}} \; -exec cp -pv --backup=numbered {{}} /{{}} \;)"))
             .note("systemctl daemon-reload");
     }
-    match input.is_local {
-        true => step.here("[ -e /etc/lifeboat ] || cp -a export/files/etc/lifeboat /etc/"),
-        false => step,
-    }
+    step
 }
 
 fn stop(input: &ProcedureInput) -> Step {
@@ -487,13 +484,13 @@ fn stop_containers(name: &str) -> String {
 }
 
 fn check(host: &Installation, kubectl: &str) -> Step {
-    Step::manual("Check the cluster, and delete the nodes of lost hosts")
+    Step::new("Check the cluster, and delete the nodes of lost hosts")
         .note(format!("For each lost host that is listed, run: {kubectl} delete node NAME"))
         .on([host], |_| format!("{kubectl} get --raw /readyz\n{kubectl} get nodes"))
 }
 
 fn resume(input: &ProcedureInput) -> Step {
-    let step = Step::manual("Resume the backups")
+    let step = Step::new("Resume the backups")
         .note("Once Lifeboat runs, check `lifeboat status`, and follow its hint if it reports that the revision has fallen.");
     if input.first.platform == Platform::Talos {
         let step = step.note("Restart Lifeboat's service or pod, wherever it runs.");
@@ -509,9 +506,6 @@ fn resume(input: &ProcedureInput) -> Step {
 
 /// A command for the machine that has the export, which runs `command` as root on a host.
 fn remote(input: &ProcedureInput, host: &Installation, command: &str) -> String {
-    if input.is_local && *host == input.first {
-        return command.to_owned();
-    }
     let sudo = if input.ssh.user.as_deref() == Some("root") { "" } else { "sudo " };
     format!("{} {}", ssh_command_to(&input.ssh, &host.host), quote(&format!("{sudo}{command}")))
 }

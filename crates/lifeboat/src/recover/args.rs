@@ -7,10 +7,11 @@ use crate::{
 };
 use history::RestorePoint;
 use hosts::{spec::ClusterSpec, transfer::sha256_of_file};
-use recover::{AgentProgram, Fleet, RunStore};
+use recover::{AgentProgram, DiscoveredCluster, Fleet, RunStore};
 use settings::Span;
 use std::{
     path::{Path, PathBuf},
+    sync::{Arc, OnceLock},
     time::Duration,
 };
 
@@ -18,8 +19,12 @@ use std::{
 #[derive(Debug, clap::Args)]
 pub(super) struct ClusterArgs {
     /// Cluster file: hosts, members and how etcd runs (see docs/recover/cluster-file.md)
-    #[arg(value_name = "CLUSTER.yaml")]
-    pub(super) spec: PathBuf,
+    #[arg(value_name = "CLUSTER.yaml", required = true)]
+    pub(super) spec: Option<PathBuf>,
+
+    /// The cluster that was found without a file, for hints.
+    #[arg(skip)]
+    pub(super) discovered: Arc<OnceLock<DiscoveredCluster>>,
 
     #[command(flatten)]
     pub(super) runs: RunsArgs,
@@ -65,15 +70,25 @@ pub(super) struct ProgramArgs {
     agent: Option<PathBuf>,
 }
 
+/// For the commands that can find the hosts themselves.
+pub(super) fn make_file_optional(file: clap::Arg) -> clap::Arg {
+    file.required(false)
+        .help("Cluster file [default: find the hosts in the backups, and install their files]")
+}
+
 impl ClusterArgs {
+    pub(super) fn file(&self) -> &Path {
+        self.spec.as_deref().expect("the command requires a cluster file, or has checked for one")
+    }
+
     pub(super) fn load_spec(&self) -> Result<ClusterSpec, Failure> {
-        let spec = ClusterSpec::load(&self.spec)?;
+        let spec = ClusterSpec::load(self.file())?;
         // All commands refuse a wrong value here, even those that need no backup.
         let at = spec.backup.as_ref().and_then(|backup| backup.at.as_deref());
         match at.map(str::parse::<RestorePoint>) {
             Some(Err(error)) => Err(Failure::new(
                 Exit::Usage,
-                format!("{}: backup.at: {error}", self.spec.display()),
+                format!("{}: backup.at: {error}", self.file().display()),
                 "correct backup.at in the cluster file",
             )),
             _ => Ok(spec),

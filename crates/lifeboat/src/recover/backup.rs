@@ -7,7 +7,7 @@ use super::{
     rescue::{RescueArgs, explain_member_data, offer_member_data},
 };
 use crate::{
-    backups::{IdentityArgs, RepositoryArgs, Show, join_names, place},
+    backups::{IdentityArgs, RepositoryArgs, Show, join_names, load_settings, place, setting},
     context::CommandContext,
     default_config,
     encryption_at_rest::EncryptionArgs,
@@ -24,10 +24,7 @@ use ::backup::{
 use codec::Identities;
 use data_dir::BackupSupply;
 use history::{HistoryAccess, RestorePoint};
-use hosts::{
-    discover::{KnownMember, KnownMembers},
-    spec::ClusterSpec,
-};
+use hosts::{discover::KnownMembers, spec::ClusterSpec};
 use inspect::UndoneSearch;
 use prefetch::Prefetch;
 use recover::{
@@ -45,6 +42,7 @@ use std::{
 mod export_source;
 mod prefetch;
 mod request;
+mod secrets;
 
 /// The ways to name a backup.
 const WAYS: &str = "pass --backup FILE or --backup REPO (a directory, or a URL such as \
@@ -117,7 +115,7 @@ pub(super) struct BackupArgs {
 /// A backup that was found, with everything needed to fetch it.
 pub(super) struct BackupSource {
     pub(super) chosen: ChosenBackup,
-    point: ResolvedPoint,
+    pub(super) point: ResolvedPoint,
     prefetch: Option<Prefetch>,
 }
 
@@ -147,17 +145,7 @@ impl BackupSource {
 
     /// The members in the backup's manifest, unless the backup is a file.
     pub(super) fn list_members(&self) -> Option<KnownMembers> {
-        let manifest = &self.point.in_repository()?.chosen.backup.manifest;
-        let members = manifest.etcd.members.iter().map(|member| KnownMember {
-            name: member.name.clone(),
-            peer_urls: member.peer_urls.clone(),
-            client_urls: member.client_urls.clone(),
-            learner: member.learner,
-        });
-        Some(KnownMembers {
-            source: format!("the backup {}", manifest.id),
-            members: members.collect(),
-        })
+        Some((&self.point.in_repository()?.chosen.backup.manifest).into())
     }
 
     /// Reads the store, so it must precede [`BackupArgs::start_prefetch`].
@@ -176,6 +164,40 @@ impl BackupSource {
 }
 
 impl BackupArgs {
+    /// Selects the cluster of a command without a cluster file. The repository is opened only if
+    /// nothing else names one, so that a run can resume while the store is down.
+    pub(super) fn name_cluster(
+        &mut self,
+        context: &CommandContext,
+        given: Option<&str>,
+    ) -> Result<String, Failure> {
+        let configured =
+            || match &load_settings(self.repository.config.as_deref()).ok()??.clusters[..] {
+                [only] if self.backup.is_none() => Some(only.name.to_string()),
+                _ => None,
+            };
+        let given = given.or(self.backup_cluster.as_ref().map(ClusterName::as_str));
+        if let Some(name) = setting(given, "LIFEBOAT_CLUSTER").or_else(configured) {
+            self.backup_cluster.get_or_insert(name.parse()?);
+            return Ok(name);
+        }
+        let place = match self.locate_backup(&ClusterSpec::default()) {
+            BackupLocation::Repo(repo) => place(&repo)?,
+            BackupLocation::Configured if self.repository.is_given() => self.repository.place()?,
+            _ => return Ok("etcd".to_owned()),
+        };
+        let known = context
+            .block_on(async { Ok(Repository::open(place.store).await?.clusters().await?) })?;
+        match &known[..] {
+            [only] => Ok(only.to_string()),
+            _ => Err(Failure::new(
+                Exit::Usage,
+                format!("the repository has {} clusters: {}", known.len(), join_names(&known)),
+                "select one with --cluster",
+            )),
+        }
+    }
+
     /// Finds the backup without fetching it.
     pub(super) fn find_backup(
         &self,
@@ -241,7 +263,6 @@ impl BackupArgs {
         context: &CommandContext,
         spec: &ClusterSpec,
     ) -> Result<Option<BackupSource>, Failure> {
-        self.rescue.check_member_in_spec(spec)?;
         match (self.find_backup(context, spec), self.rescue.is_requested()) {
             (Ok(source), _) => source.with_member_lists(context).map(Some),
             (Err(failure), true) => {

@@ -16,10 +16,12 @@ use hosts::{
     },
     platform::Platform,
     spec::{ClusterName, SshSettings},
+    ssh::is_this_machine,
 };
 use std::{
     fs::OpenOptions,
     io::{ErrorKind, Write as _},
+    net::IpAddr,
     path::{Path, PathBuf},
 };
 
@@ -29,12 +31,12 @@ const HEADING: &str = "Discovery";
 /// Where the cluster's file is made from
 #[derive(Debug, Default, clap::Args)]
 pub(super) struct DiscoverArgs {
-    /// Generate CLUSTER.yaml by inspecting these hosts over SSH
+    /// Inspect these hosts [default without CLUSTER.yaml: those in the backups]
     ///
-    /// Reads systemd units, static pods and config files, and changes nothing. Missing or
-    /// conflicting settings are written as comments, and no plan is created if there are any.
+    /// Reads systemd units, static pods and config files, and changes nothing. If you name a
+    /// CLUSTER.yaml, it is generated, with comments for missing or conflicting settings.
     #[arg(long, help_heading = HEADING, value_name = "HOST,…", value_delimiter = ',')]
-    discover: Vec<String>,
+    pub(super) discover: Vec<String>,
 
     /// Generate CLUSTER.yaml from a live cluster's member list
     ///
@@ -46,9 +48,9 @@ pub(super) struct DiscoverArgs {
     #[arg(long, help_heading = HEADING, conflicts_with = "from_endpoint")]
     from_backup: bool,
 
-    /// Cluster name for the generated file
+    /// Cluster name [default without CLUSTER.yaml: the repository's only cluster]
     #[arg(long, help_heading = HEADING, value_name = "NAME")]
-    cluster: Option<ClusterName>,
+    pub(super) cluster: Option<ClusterName>,
 
     /// Do not connect to the hosts; finds only members and URLs
     #[arg(long = "no-ssh", alias = "no-visit", help_heading = HEADING, conflicts_with = "discover")]
@@ -106,6 +108,22 @@ impl DiscoverArgs {
         backup.find_for_export(context, self.cluster.clone(), self.uses_backup_members())
     }
 
+    /// The hosts that the flags name, for a recovery without a cluster file.
+    pub(super) fn list_named_hosts(
+        &self,
+        context: &CommandContext,
+    ) -> Result<Vec<String>, Failure> {
+        if self.no_visit {
+            return Err(Failure::new(
+                Exit::Usage,
+                "--no-ssh only generates a cluster file",
+                "name the file, or omit --no-ssh",
+            ));
+        }
+        let known = self.read_known_members(context, None, false)?;
+        Ok(self.list_hosts(known.as_ref(), |it| host_of_url(it.peer_urls.first()?)))
+    }
+
     fn uses_backup_members(&self) -> bool {
         self.from_backup || !self.is_requested()
     }
@@ -146,7 +164,7 @@ impl DiscoverArgs {
         !self.discover.is_empty() || !self.from_endpoint.is_empty() || self.from_backup
     }
 
-    fn ssh_settings(&self) -> SshSettings {
+    pub(super) fn ssh_settings(&self) -> SshSettings {
         SshSettings {
             user: self.ssh_user.clone(),
             config: self.ssh_config.clone(),
@@ -162,7 +180,14 @@ impl DiscoverArgs {
         known: Option<KnownMembers>,
         hosts: &[String],
     ) -> Result<DiscoverySources, Failure> {
-        let ssh = self.ssh_settings();
+        let mut ssh = self.ssh_settings();
+        // An SSH setting or a loopback address may stand for a tunnel to another machine.
+        let is_own = |host: &String| {
+            host.parse().is_ok_and(|it: IpAddr| !it.is_loopback()) && is_this_machine(host)
+        };
+        let may_skip_ssh =
+            ssh.config.is_none() && ssh.options.is_empty() && rustix::process::geteuid().is_root();
+        ssh.local = (may_skip_ssh && hosts.iter().any(is_own)).then_some(true);
         stderr_line!("inspecting hosts: {}", hosts.len());
         let hosts = context.block_on(async { Ok(visit_hosts(&ssh, hosts).await?) })?;
         let (cluster, backup) = (self.cluster.clone(), backup.and_then(BackupArgs::to_spec));

@@ -10,9 +10,11 @@ use crate::{
     interrupt::Interrupt,
     report::{Exit, Failure},
 };
-use hosts::{discover::host_of_url, platform::replace_advice, quote, quote_path};
-use recover::{Fleet, LeftOut, RecoveryPlan, RecoveryRun, SplitRisk};
-use std::path::Path;
+use hosts::{
+    discover::host_of_url, platform::replace_advice, quote, quote_path, spec::ClusterSpec,
+};
+use recover::{Fleet, HostSetup, LeftOut, RecoveryPlan, RecoveryRun, SplitRisk};
+use std::{collections::BTreeMap, path::Path};
 
 /// Flags about the members that a recovery leaves out.
 #[derive(Clone, Debug, Default, clap::Args)]
@@ -31,6 +33,9 @@ impl LeftOutArgs {
         fleet: &Fleet,
         interrupt: &Interrupt,
     ) -> Result<bool, Failure> {
+        if plan.files_only {
+            return Ok(false);
+        }
         self.report(plan, &unless_interrupted(interrupt, LeftOut::search(plan, fleet))?, true)
     }
 
@@ -97,11 +102,18 @@ impl LeftOutArgs {
         all.extend(others.iter().map(String::as_str));
         all.dedup();
         let all = quote(&all.join(","));
-        let cure = found.platform.map(|platform| replace_advice(platform).to_owned());
+        let platform = found.platform.or(plan.platform());
+        let members = plan.spec.hosts.iter().filter_map(|host| Some(&*host.member.as_ref()?.name));
+        let cure = platform.map(|platform| replace_advice(platform).to_owned());
         let mut help = format!(
             "replace the lost member instead, which loses no writes: {}\nhelp: to restore all \
              members, include their hosts in the cluster file or in --discover: {all}",
-            cure.unwrap_or_else(|| write_replace_command(plan, &all))
+            cure.unwrap_or_else(|| write_replace_command(
+                &plan.spec,
+                &plan.setups,
+                &Vec::from_iter(members),
+                &all
+            ))
         );
         if risk == SplitRisk::Running {
             help += "\nhelp: if another cluster now uses these addresses, pass --unrelated-hosts ";
@@ -112,8 +124,13 @@ impl LeftOutArgs {
 }
 
 /// The command generates a new cluster file, because the plan's own lacks the serving members.
-fn write_replace_command(plan: &RecoveryPlan, hosts: &str) -> String {
-    let (cluster, ssh) = (&plan.spec.cluster, &plan.spec.ssh);
+pub(super) fn write_replace_command(
+    spec: &ClusterSpec,
+    setups: &BTreeMap<String, HostSetup>,
+    members: &[&str],
+    hosts: &str,
+) -> String {
+    let (cluster, ssh) = (&spec.cluster, &spec.ssh);
     let mut files = (1..u16::MAX).map(|number| format!("{cluster}-{number}.yaml"));
     let file = files.find(|file| !Path::new(file).exists()).unwrap_or_default();
     let mut discover = format!(" --cluster {cluster} --discover {hosts}");
@@ -122,9 +139,15 @@ fn write_replace_command(plan: &RecoveryPlan, hosts: &str) -> String {
     discover.extend(ssh.port.map(|port| format!(" --ssh-option Port={port}")));
     discover.extend(ssh.options.iter().map(|option| format!(" --ssh-option {}", quote(option))));
     let flags = repeat_flags::<RunsArgs>(|_| true) + &repeat_flags::<ProgramArgs>(|_| true);
-    let commands = plan.spec.hosts.iter().filter_map(|host| host.member.as_ref()).map(|member| {
-        let (name, discover) = (quote(&member.name), std::mem::take(&mut discover));
+    let commands = members.iter().map(|member| {
+        let (name, discover) = (quote(member), std::mem::take(&mut discover));
         format!("lifeboat recover replace {file} {name}{discover}{flags}")
     });
-    Vec::from_iter(commands).join(" && ")
+    let is_new = |member: &&str| setups.get(*member).is_some_and(HostSetup::lacks_files);
+    let first = if members.iter().any(is_new) {
+        "on a new host, first run `sh recovery-sheet.txt files`; then: "
+    } else {
+        ""
+    };
+    first.to_owned() + &Vec::from_iter(commands).join(" && ")
 }

@@ -1,12 +1,16 @@
 //! The commands that an operator can run next, ready to be copied: with the cluster's file and the folder of runs of this one.
 
-use super::args::{ClusterArgs, RunsArgs};
-use crate::report::{Failure, help};
-use hosts::quote;
-use recover::{
-    HeldHosts, MemberDataError, RecoveryPlan, ReplaceError, RunElsewhere, RunError, RunState,
-    ServingCluster,
+use super::{
+    args::{ClusterArgs, RunsArgs},
+    left_out::write_replace_command,
 };
+use crate::report::{Failure, help};
+use hosts::{platform::replace_advice, quote};
+use recover::{
+    DiscoveredCluster, HeldHosts, MemberDataError, RecoveryPlan, ReplaceError, RunElsewhere,
+    RunError, RunState, ServingCluster,
+};
+use std::sync::{Arc, OnceLock};
 
 /// Stands for the cluster's file in commands, if none was named.
 const ANY_FILE: &str = "CLUSTER.yaml";
@@ -15,6 +19,7 @@ const ANY_FILE: &str = "CLUSTER.yaml";
 #[derive(Clone, Debug, Default)]
 pub(super) struct NextCommands {
     file: Option<String>,
+    discovered: Arc<OnceLock<DiscoveredCluster>>,
     /// The flag ` --state-dir DIR`, if it was given.
     state_dir: String,
 }
@@ -22,15 +27,15 @@ pub(super) struct NextCommands {
 impl NextCommands {
     /// For commands that name the cluster's file.
     pub(super) fn for_cluster(cluster: &ClusterArgs) -> Self {
-        let file = Some(quote(&cluster.spec.to_string_lossy()));
-        Self { file, ..Self::for_store(&cluster.runs) }
+        let file = cluster.spec.as_ref().map(|file| quote(&file.to_string_lossy()));
+        Self { file, discovered: cluster.discovered.clone(), ..Self::for_store(&cluster.runs) }
     }
 
     /// For commands that do not.
     pub(super) fn for_store(runs: &RunsArgs) -> Self {
         let dir = runs.state_dir.as_ref();
         let flag = dir.map(|dir| format!(" --state-dir {}", quote(&dir.to_string_lossy())));
-        Self { file: None, state_dir: flag.unwrap_or_default() }
+        Self { state_dir: flag.unwrap_or_default(), ..Self::default() }
     }
 
     fn spec_file(&self) -> &str {
@@ -54,19 +59,42 @@ impl NextCommands {
     }
 
     pub(super) fn replace(&self, member: &str) -> String {
+        if let Some(found) = self.discovered.get() {
+            let hosts = found.spec.hosts.iter().map(|it| it.host.clone()).collect::<Vec<_>>();
+            return match found.platform() {
+                Some(platform) => format!("on {member}, {}", replace_advice(platform)),
+                None => write_replace_command(
+                    &found.spec,
+                    &found.setups,
+                    &[member],
+                    &quote(&hosts.join(",")),
+                ),
+            };
+        }
         let (file, member) = (self.spec_file(), quote(member));
         format!("lifeboat recover replace {file} {member}{}", self.state_dir)
     }
 
     pub(super) fn run(&self) -> String {
+        if let Some(found) = self.discovered.get() {
+            return format!(
+                "lifeboat recover run --cluster {}{}",
+                found.spec.cluster, self.state_dir
+            );
+        }
         format!("lifeboat recover run {}{}", self.spec_file(), self.state_dir)
     }
 
     fn suggest_doctor(&self, is_full: bool) -> String {
-        let file = self.spec_file();
+        let (file, place) = match self.discovered.get() {
+            Some(_) => (String::new(), " on an etcd host"),
+            None => (format!(" {}", self.spec_file()), ""),
+        };
         match is_full {
-            true => format!("`lifeboat doctor {file} --fix` frees space and disarms the alarm"),
-            false => format!("`lifeboat doctor {file}` finds the cause and prints the fix"),
+            true => {
+                format!("`lifeboat doctor{file} --fix`{place} frees space and disarms the alarm")
+            }
+            false => format!("`lifeboat doctor{file}`{place} finds the cause and prints the fix"),
         }
     }
 
@@ -170,6 +198,12 @@ impl NextCommands {
         let run = &held.claim.run;
         let rollback = self.rollback(run);
         let what = match here {
+            None if self.discovered.get().is_some() => format!(
+                "resume it or roll it back as the user and on the machine that started it; if that \
+                 machine is unavailable, copy /var/lib/lifeboat/recover/{run}/*/cluster.yaml from a \
+                 host, and run `lifeboat recover adopt cluster.yaml {run}{}`",
+                self.state_dir
+            ),
             None => format!(
                 "on the machine where it was started, resume it with the same command or roll \
                  it back with `lifeboat recover rollback {run}`; if that machine is \

@@ -1,13 +1,14 @@
 //! `recover plan`: what would be done, printed.
 
 use super::{
-    args::{ClusterArgs, PatienceArgs, ProgramArgs},
+    args::{ClusterArgs, PatienceArgs, ProgramArgs, make_file_optional},
     backup::{BackupArgs, BackupSource},
     discover::DiscoverArgs,
     last_drill::KnownDrills,
     next_commands::NextCommands,
     platform::{parse_platform, print_selected},
     preflight::check_plan,
+    target::Target,
 };
 use crate::{
     context::CommandContext,
@@ -23,17 +24,13 @@ use recover::{
 
 /// Print the recovery plan: the point, what is lost, and the steps
 ///
-/// Connects to the hosts and the repository, but changes nothing. Without
-/// --query-etcd, the latest revision that clients saw is unknown.
-/// For k3s and other distributions, prints their own restore procedure instead.
+/// Connects to the hosts and the repository, but stops nothing. With a cluster
+/// file, etcd is queried only with --query-etcd.
 ///
 /// Example:
-///   lifeboat recover plan prod.yaml --backup s3://backups/etcd
+///   lifeboat recover plan --backup s3://backups/etcd
 #[derive(Debug, clap::Args)]
-#[command(verbatim_doc_comment, mut_arg("spec", |file| {
-    let file = file.required(false).required_unless_present("platform");
-    file.default_value_if("platform", clap::builder::ArgPredicate::IsPresent, "unused")
-}))]
+#[command(verbatim_doc_comment, mut_arg("spec", make_file_optional))]
 pub(crate) struct PlanArgs {
     #[command(flatten)]
     pub(super) cluster: ClusterArgs,
@@ -43,7 +40,7 @@ pub(crate) struct PlanArgs {
     verbose: bool,
 
     /// Print a shell script that needs only ssh and etcd's own tools
-    #[arg(long)]
+    #[arg(long, requires = "spec")]
     as_shell: bool,
 
     /// Also query etcd and inspect the remaining data; copies lifeboat to the hosts
@@ -73,12 +70,12 @@ impl PlanArgs {
     /// The plan that `recover run --dry-run` prints.
     pub(super) fn for_dry_run(
         cluster: ClusterArgs,
+        discover: DiscoverArgs,
         backup: BackupArgs,
         program: ProgramArgs,
         patience: PatienceArgs,
         verbose: bool,
     ) -> Self {
-        let discover = DiscoverArgs::default();
         Self {
             cluster,
             verbose,
@@ -92,20 +89,37 @@ impl PlanArgs {
         }
     }
 
-    pub(super) fn run(self, context: &CommandContext, next: &NextCommands) -> Result<(), Failure> {
+    pub(super) fn run(
+        mut self,
+        context: &CommandContext,
+        next: &NextCommands,
+    ) -> Result<(), Failure> {
         if let Some(platform) = self.platform {
             return print_selected(context, platform, &self.discover, &self.backup);
         }
-        self.discover.make_spec_file(
+        let target = Target::select(
             context,
-            &self.cluster.spec,
-            Some(&self.backup),
+            &self.cluster,
+            &self.discover,
+            &mut self.backup,
             self.as_shell,
         )?;
-        let spec = self.cluster.load_spec()?;
+        self.print(context, target, false, next)
+    }
+
+    /// Prints the plan of a new run. With `files_only`, that run only installs files.
+    pub(super) fn print(
+        mut self,
+        context: &CommandContext,
+        target: Target,
+        files_only: bool,
+        next: &NextCommands,
+    ) -> Result<(), Failure> {
         let agent = self.program.read_program()?;
-        let source = self.backup.find_backup_if_needed(context, &spec)?;
-        let asks = self.ask || self.backup.rescue.is_requested();
+        let (found, source) =
+            target.locate(context, &self.cluster, &self.discover, &mut self.backup)?;
+        let spec = found.spec.clone();
+        let asks = self.ask || self.backup.rescue.is_requested() || self.cluster.spec.is_none();
         let (mut survey, drills) = context.block_on(async {
             let access = source.as_ref().and_then(BackupSource::repository_access);
             let drills = access.map(KnownDrills::start_reading);
@@ -113,6 +127,7 @@ impl PlanArgs {
             let survey = ClusterSurvey::take(&spec, &fleet, &agent, asks).await?;
             Ok((survey, if let Some(drills) = drills { Some(drills.await) } else { None }))
         })?;
+        found.anticipate(&mut survey);
         let chosen = self.backup.choose_source(&spec, &mut survey, source.as_ref())?;
         if self.as_shell && chosen.rescue.is_some() {
             return Err(Failure::new(
@@ -123,6 +138,11 @@ impl PlanArgs {
         }
         let serving = ServingCluster::find(&survey.answers);
         let mut plan = self.backup.plan_restore(spec, survey, chosen, agent)?;
+        (plan.setups, plan.files_only) = (found.setups, files_only);
+        if files_only {
+            print_runbook(&plan, self.verbose)?;
+            return check_plan(&plan, &self.cluster);
+        }
         self.backup.add_undone(context, &mut plan, source.as_ref(), true, None)?;
         if let Some(drills) = drills.filter(|_| plan.rescue.is_none()) {
             let line = ("drill".to_owned(), drills.describe(&plan, Timestamp::now()));
@@ -146,6 +166,9 @@ impl PlanArgs {
         check_plan(&plan, &self.cluster)?;
         if serving.is_none() && !self.as_shell {
             let flags = [
+                repeat_flags::<DiscoverArgs>(|flag| {
+                    self.cluster.spec.is_none() && flag != "cluster"
+                }),
                 repeat_flags::<BackupArgs>(|_| true),
                 repeat_flags::<ProgramArgs>(|_| true),
                 repeat_flags::<PatienceArgs>(|_| true),

@@ -3,12 +3,16 @@
 use super::{backup::BackupArgs, discover::DiscoverArgs};
 use crate::{
     context::CommandContext,
+    inspect::command_line::repeat_flags,
     output::{self, Format},
     report::{Exit, Failure},
 };
 use hosts::{
     discover::{DiscoverySources, Finding},
-    platform::{ExportSource, Installation, Platform, Procedure, ProcedureInput, replace_advice},
+    platform::{
+        ExportSource, Installation, Platform, Procedure, ProcedureInput, is_recoverable,
+        replace_advice,
+    },
 };
 
 pub(super) fn parse_platform(name: &str) -> Result<Platform, String> {
@@ -56,7 +60,7 @@ pub(super) fn print_if_discovered(
     let chosen = backup.find_for_export(context, sources.cluster.clone(), false)?;
     let source = backup.to_export_source(chosen.as_ref(), sources.cluster.clone());
     print_procedure(context, platform, sources, source)?;
-    let help = "follow the printed procedure; `lifeboat recover run` cannot run it, so no cluster file was created";
+    let help = "follow the printed procedure; no cluster file was created";
     Err(refuse(platform, host, help.to_owned()))
 }
 
@@ -106,7 +110,12 @@ fn print_procedure(
     let input = ProcedureInput::for_hosts(hosts, source, sources.ssh.clone()).ok_or_else(|| {
         Failure::new(Exit::Usage, "the member list has no hosts", "list the hosts with --discover")
     })?;
-    let procedure = Procedure::new(&input);
+    let mut procedure = Procedure::new(&input);
+    if is_recoverable(platform) {
+        let flags = repeat_flags::<BackupArgs>(|_| true)
+            + &repeat_flags::<DiscoverArgs>(|flag| flag != "no-ssh");
+        procedure.warnings.push(format!("If the hosts have their old addresses, one command replaces these steps: lifeboat recover run{flags}"));
+    }
     output::print_result(&match context.format {
         Format::Json => output::to_json_line(&procedure),
         _ => procedure.to_text(),

@@ -66,7 +66,7 @@ pub(crate) struct ReplaceArgs {
 impl ReplaceArgs {
     pub(super) fn run(self, context: &CommandContext, next: &NextCommands) -> Result<(), Failure> {
         let begun = Instant::now();
-        self.discover.make_spec_file(context, &self.cluster.spec, None, false)?;
+        self.discover.make_spec_file(context, self.cluster.file(), None, false)?;
         let spec = self.cluster.load_spec()?;
         let runs = self.cluster.runs.open_store()?;
         let lock = runs.lock_cluster(&spec.cluster)?;

@@ -44,15 +44,22 @@ impl RescueArgs {
         Some((member, flags.iter().filter(|(is_set, _)| *is_set).map(|(_, flag)| *flag).collect()))
     }
 
-    /// Refuses a member that the cluster's file does not name.
-    pub(super) fn check_member_in_spec(&self, spec: &ClusterSpec) -> Result<(), Failure> {
-        let Some(WantedMember::Named(member)) = &self.from_member else { return Ok(()) };
-        let known: Vec<_> = spec.resolve_hosts().into_iter().map(|host| host.label).collect();
+    /// Refuses a member that is not recovered. It may also be named by its host, or as k3s and RKE2
+    /// name it: the node's name and eight random characters.
+    pub(super) fn resolve_member(&mut self, spec: &ClusterSpec) -> Result<(), Failure> {
+        let Some(WantedMember::Named(member)) = &mut self.from_member else { return Ok(()) };
+        let hosts = spec.resolve_hosts();
+        let known: Vec<_> = hosts.iter().map(|host| host.label.clone()).collect();
+        let node = member.rsplit_once('-').filter(|(_, id)| id.len() == 8).map(|(node, _)| node);
+        let meant = hosts.iter().filter(|it| it.host == *member || Some(&*it.label) == node);
+        if let ([only], false) = (&meant.collect::<Vec<_>>()[..], known.contains(member)) {
+            member.clone_from(&only.label);
+        }
         match known.contains(member) {
             true => Ok(()),
             false => Err(Failure::new(
                 Exit::Usage,
-                format!("--from-member: {member} is not in the cluster file"),
+                format!("--from-member: {member} is not among the members to recover"),
                 format!(
                     "specify one of {}, or `newest` for the most recent data",
                     known.join(", ")

@@ -1,15 +1,19 @@
 //! `recover run`: the plan, executed; or an earlier run, continued.
 
 use super::{
-    args::{ClusterArgs, PatienceArgs, ProgramArgs},
+    args::{ClusterArgs, PatienceArgs, ProgramArgs, make_file_optional},
     backup::{BackupArgs, BackupSource, read_variables},
     confirm::{confirm_by_name, unless_interrupted},
+    discover::DiscoverArgs,
     next_commands::NextCommands,
     plan::{PlanArgs, print_runbook},
+    platform::print_selected,
     point::HeldPoint,
     preflight::check_plan,
     progress_view::show_progress,
     rescue::fetch_member_data,
+    sheet::SheetArgs,
+    target::Target,
 };
 use crate::{
     commands::findings,
@@ -20,12 +24,14 @@ use crate::{
     progress::ByteProgress,
     report::{Exit, Failure},
 };
-use hosts::spec::ClusterSpec;
+
+use history::HistoryAccess;
 use jiff::Timestamp;
 use recover::{
-    AgentAnswer, BuiltData, ChosenBackup, ClusterInUse, ClusterSurvey, DENIED, Fleet, Journal,
-    RecoveryPlan, RecoveryRun, RunError, RunStore, VerifiedCluster, build_member_data,
-    describe_built_data, list_old_data, refuse_cluster_in_use, render_summary,
+    AgentAnswer, BuiltData, ChosenBackup, ClusterInUse, ClusterSurvey, DENIED, DiscoveredCluster,
+    DiscoveryError, Fleet, Journal, RecoveryPlan, RecoveryRun, RunError, RunStore, StepInputs,
+    VerifiedCluster, build_member_data, describe_built_data, describe_setups, list_old_data,
+    refuse_cluster_in_use, render_summary,
 };
 use std::time::Instant;
 
@@ -34,10 +40,17 @@ use std::time::Instant;
 /// Checks the hosts and the backup, and builds the new data, before stopping
 /// anything. The old data is kept for `lifeboat recover rollback`.
 ///
+/// Without a cluster file, it finds the members in the backups, installs each
+/// host's files, and resumes the backups. Other hosts are reached over SSH.
+///
 /// Example:
-///   lifeboat recover run prod.yaml --backup s3://backups/etcd --dry-run
+///   lifeboat recover run --backup s3://backups/etcd --dry-run
 #[derive(Debug, clap::Args)]
-#[command(verbatim_doc_comment)]
+#[command(verbatim_doc_comment, mut_arg("spec", make_file_optional))]
+#[command(mut_args(|arg| match arg.get_id().as_str() {
+    "from_endpoint" | "from_backup" | "no_visit" => arg.hide(true),
+    _ => arg,
+}))]
 pub(crate) struct RunArgs {
     #[command(flatten)]
     pub(super) cluster: ClusterArgs,
@@ -59,6 +72,12 @@ pub(crate) struct RunArgs {
     even_though_healthy: bool,
 
     #[command(flatten)]
+    sheet: SheetArgs,
+
+    #[command(flatten)]
+    discover: DiscoverArgs,
+
+    #[command(flatten)]
     backup: BackupArgs,
 
     #[command(flatten)]
@@ -69,25 +88,57 @@ pub(crate) struct RunArgs {
 }
 
 impl RunArgs {
-    pub(super) fn run(self, context: &CommandContext, next: &NextCommands) -> Result<(), Failure> {
+    pub(super) fn run(
+        mut self,
+        context: &CommandContext,
+        next: &NextCommands,
+    ) -> Result<(), Failure> {
         let begun = Instant::now();
-        let spec = self.cluster.load_spec()?;
+        if let Some(platform) = self.sheet.platform {
+            print_selected(context, platform, &self.discover, &self.backup)?;
+            return if self.dry_run {
+                Ok(())
+            } else {
+                Err(DiscoveryError::Procedure(platform).into())
+            };
+        }
+        self.sheet.take_operand(&mut self.cluster, &mut self.discover);
+        if let Some(name) = self.discover.cluster.as_deref().filter(|_| self.sheet.sheet) {
+            self.backup.name_cluster(context, Some(name))?;
+        }
+        let health_timeout = self.sheet.read_timeout()?;
+        let target =
+            Target::select(context, &self.cluster, &self.discover, &mut self.backup, false)?;
         let runs = self.cluster.runs.open_store()?;
         if self.dry_run {
-            let Some(plan) = runs.find_resumable(&spec.cluster, None)? else {
-                let Self { cluster, backup, program, patience, verbose, .. } = self;
-                return PlanArgs::for_dry_run(cluster, backup, program, patience, verbose)
-                    .run(context, next);
+            let Some(plan) = runs.find_resumable(&target.name, None)? else {
+                let Self { cluster, discover, backup, program, patience, verbose, sheet, .. } =
+                    self;
+                return PlanArgs::for_dry_run(
+                    cluster, discover, backup, program, patience, verbose,
+                )
+                .print(context, target, sheet.files_only, next);
             };
+            self.backup.rescue.resolve_member(&plan.spec)?;
             self.backup.check_same_source(&plan, next)?;
             return print_runbook(&plan, self.verbose);
         }
-        let lock = runs.lock_cluster(&spec.cluster)?;
+        let lock = runs.lock_cluster(&target.name)?;
         let interrupt = Interrupt::watch()?;
-        let fleet = self.patience.connect(&spec)?;
         let mut hold = None;
-        let (plan, journal, source) = match runs.find_resumable(&spec.cluster, None)? {
+        let mut fleet;
+        let (plan, journal, source) = match runs.find_resumable(&target.name, None)? {
+            Some(plan) if plan.files_only != self.sheet.files_only => {
+                let how = if plan.files_only { "with" } else { "without" };
+                let message =
+                    format!("run {}, which was started {how} `files`, is unfinished", plan.run);
+                let help = format!("repeat its command, or run `{}`", next.rollback(&plan.run));
+                return Err(Failure::new(Exit::Refused, message, help));
+            }
             Some(plan) => {
+                let spec = target.resume(&plan, &self.cluster, &self.discover)?;
+                self.backup.rescue.resolve_member(&spec)?;
+                fleet = self.patience.connect(&spec)?;
                 let (mut plan, journal) =
                     unless_interrupted(&interrupt, runs.resume(plan, spec, &fleet))?;
                 // Another build of `lifeboat` may continue the run.
@@ -98,8 +149,14 @@ impl RunArgs {
                     .map_err(|failure| explain_stop(failure, next.after_stop(&plan)))?;
                 (plan, journal, None)
             }
-            None => self.begin_run(context, spec, &runs, &fleet, &interrupt, &mut hold)?,
+            None => {
+                let (found, source) =
+                    target.locate(context, &self.cluster, &self.discover, &mut self.backup)?;
+                fleet = self.patience.connect(&found.spec)?;
+                self.begin_run(context, (found, source), &runs, &fleet, &interrupt, &mut hold)?
+            }
         };
+        fleet.health_timeout = health_timeout;
         lock.name_run(&plan.run);
         let fleet = fleet.with_watcher(show_progress(&plan.spec));
         let fleet = fleet.with_variables(read_variables(&plan));
@@ -107,7 +164,13 @@ impl RunArgs {
         let executed = self.execute_run(context, &run, source, &interrupt);
         hold.iter_mut().for_each(|hold| hold.is_left_in_place = executed.is_err());
         executed.map_err(|failure| explain_broken_run(failure, &run, next))?;
-        stderr_line!("recovered {} in {:.1} s", plan.spec.cluster, begun.elapsed().as_secs_f64());
+        if !plan.files_only {
+            stderr_line!(
+                "recovered {} in {:.1} s",
+                plan.spec.cluster,
+                begun.elapsed().as_secs_f64()
+            );
+        }
         Ok(())
     }
 
@@ -115,18 +178,18 @@ impl RunArgs {
     fn begin_run(
         &self,
         context: &CommandContext,
-        spec: ClusterSpec,
+        (found, mut source): (DiscoveredCluster, Option<BackupSource>),
         runs: &RunStore,
         fleet: &Fleet,
         interrupt: &Interrupt,
         hold: &mut Option<HeldPoint>,
     ) -> Result<(RecoveryPlan, Journal, Option<BackupSource>), Failure> {
         let begun = Instant::now();
-        let mut source = self.backup.find_backup_if_needed(context, &spec)?;
+        let (spec, files_only) = (found.spec.clone(), self.sheet.files_only);
         if let Some(source) = source.as_mut().filter(|_| !self.backup.rescue.is_requested()) {
             *hold = source.hold_against_pruning();
             // No disk space is used for a run that still has to be confirmed.
-            if self.yes {
+            if self.yes && !files_only {
                 self.backup.start_prefetch(source, runs.folder());
             }
         }
@@ -134,16 +197,25 @@ impl RunArgs {
         let mut survey =
             unless_interrupted(interrupt, ClusterSurvey::take(&spec, fleet, &agent, true))?;
         unless_interrupted(interrupt, survey.release_ended_runs(runs, &spec.cluster, fleet))?;
+        found.anticipate(&mut survey);
         let chosen = self.backup.choose_source(&spec, &mut survey, source.as_ref())?;
-        self.refuse_cluster_in_use(&survey.answers, &chosen.backup)?;
+        // Files that differ may show that the serving cluster is a new one.
+        self.refuse_cluster_in_use(&survey.answers, &chosen.backup)
+            .inspect_err(|_| stderr_text!("{}", describe_setups(&found.setups)))?;
         let mut plan = self.backup.plan_restore(spec, survey, chosen, agent)?;
+        (plan.setups, plan.files_only) = (found.setups, files_only);
         plan.by = Some(runs.current_holder()?);
         self.backup.add_undone(context, &mut plan, source.as_ref(), !self.yes, Some(interrupt))?;
         stderr_text!("{}", render_summary(&plan, Timestamp::now()));
-        self.backup.left_out.check(&plan, fleet, interrupt)?;
+        let may_split = self.backup.left_out.check(&plan, fleet, interrupt)?;
         check_plan(&plan, &self.cluster)?;
         let surveyed_in = begun.elapsed();
-        confirm_by_name(&plan, "continue", self.yes, interrupt)?;
+        confirm_by_name(
+            &plan,
+            "continue",
+            self.yes || self.sheet.is_unattended(&plan, may_split),
+            interrupt,
+        )?;
         let journal = runs.begin_run(&plan)?;
         journal.record_preparation("survey", surveyed_in);
         Ok((plan, journal, source))
@@ -156,7 +228,7 @@ impl RunArgs {
         next: &NextCommands,
         interrupt: &Interrupt,
     ) -> Result<(), Failure> {
-        self.backup.left_out.check_resumed(run, interrupt)?;
+        let may_split = self.backup.left_out.check_resumed(run, interrupt)?;
         let Some(answers) = unless_interrupted(interrupt, run.survey_if_unchanged())? else {
             return Ok(());
         };
@@ -170,7 +242,12 @@ impl RunArgs {
             return Err(refused);
         }
         stderr_text!("{}", render_summary(run.plan, Timestamp::now()));
-        confirm_by_name(run.plan, "continue", self.yes, interrupt)
+        confirm_by_name(
+            run.plan,
+            "continue",
+            self.yes || self.sheet.is_unattended(run.plan, may_split),
+            interrupt,
+        )
     }
 
     /// Refuses to stop a cluster that serves, unless a flag says otherwise.
@@ -180,7 +257,7 @@ impl RunArgs {
         backup: &ChosenBackup,
     ) -> Result<(), Failure> {
         let Err(error) = refuse_cluster_in_use(answers, backup) else { return Ok(()) };
-        if self.even_though_healthy {
+        if self.even_though_healthy || self.sheet.files_only {
             return Ok(());
         }
         let next = NextCommands::for_cluster(&self.cluster);
@@ -207,19 +284,45 @@ impl RunArgs {
         source: Option<BackupSource>,
         interrupt: &Interrupt,
     ) -> Result<(), Failure> {
+        let access = source.as_ref().and_then(BackupSource::repository_access).cloned();
         let mut built = match unless_interrupted(interrupt, run.prepare())? {
             Some(built) => built,
+            None if run.plan.files_only => BuiltData::default(),
             None => self.build_data(context, run, source, interrupt)?,
         };
-        let mut executed = unless_interrupted(interrupt, run.execute(&built));
+        let inputs = self.load_inputs(context, run, access, interrupt)?;
+        let mut executed = unless_interrupted(interrupt, run.execute(&built, &inputs));
         let error = executed.as_ref().err().and_then(|failure| failure.error.downcast_ref());
         if let Some(file) = error.and_then(|error| run.find_damaged_file(&built, error)) {
             stderr_line!("{} has changed since it was built: rebuilding the data", file.display());
             built = self.build_data(context, run, None, interrupt)?;
-            executed = unless_interrupted(interrupt, run.execute(&built));
+            executed = unless_interrupted(interrupt, run.execute(&built, &inputs));
         }
         let verified = executed?;
         print_report(run.plan, &built, &verified, &NextCommands::for_cluster(&self.cluster))
+    }
+
+    /// Reads the hosts' files and the credentials that the remaining steps need.
+    fn load_inputs(
+        &self,
+        context: &CommandContext,
+        run: &RecoveryRun<'_>,
+        mut access: Option<HistoryAccess>,
+        interrupt: &Interrupt,
+    ) -> Result<StepInputs, Failure> {
+        let plan = run.plan;
+        if plan.setups.is_empty() {
+            return Ok(StepInputs::default());
+        }
+        let backup = plan.other_backup.as_ref().unwrap_or(&plan.backup).clone();
+        if access.is_none() && backup.name.is_some() && run.needs_files()? {
+            let source = self
+                .backup
+                .find_planned_backup(context, &RecoveryPlan { backup, ..plan.clone() })?;
+            access = source.repository_access().cloned();
+        }
+        let secrets = self.backup.read_secrets(context, plan)?;
+        unless_interrupted(interrupt, run.load_inputs(access.as_ref(), &secrets))
     }
 
     /// Fetches and verifies the backup or the member's data, and builds the new data from it.
@@ -259,19 +362,37 @@ fn print_report(
     verified: &VerifiedCluster,
     next: &NextCommands,
 ) -> Result<(), Failure> {
-    let mut text = format!(
-        "{}: {} healthy, revision {}, HashKV {} on all members, matching {}\n",
-        plan.spec.cluster,
-        match verified.answers.len() {
-            1 => "1 member".to_owned(),
-            several => format!("{several} members"),
-        },
-        built.revision,
-        verified.hashes.hash_kv,
-        if plan.rescue.is_some() { "the snapshot" } else { "the backup" }
-    );
+    let (cluster, revision) = (&plan.spec.cluster, built.revision);
+    if plan.files_only {
+        let old = list_old_data(plan);
+        return output::print_result(&format!(
+            "{cluster}: the files are installed; leave etcd stopped until it has its data\n{old}"
+        ));
+    }
+    let members = match verified.answers.len() {
+        0 => "etcd responds".to_owned(),
+        1 => "1 member healthy".to_owned(),
+        several => format!("{several} members healthy"),
+    };
+    let source = if plan.rescue.is_some() { "the snapshot" } else { "the backup" };
+    let comparison = match verified.not_compared {
+        Some(cause) => format!("not compared with {source} because {cause}"),
+        None => format!("HashKV {} on all members, matching {source}", verified.hashes.hash_kv),
+    };
+    let mut text = format!("{cluster}: {members}, revision {revision}, {comparison}\n");
     text += &list_old_data(plan);
+    if verified.is_protected == Some(true) {
+        text += &format!("Protected: {cluster}\n");
+    }
     output::print_result(&text)?;
+    for warning in &verified.warnings {
+        stderr_line!("warning: {warning}");
+    }
+    if verified.is_protected.is_none() && !plan.setups.is_empty() {
+        stderr_line!(
+            "note: no host is set up to back up {cluster}; take a backup, or run `lifeboat init`"
+        );
+    }
     stderr_line!(
         "help: `{}` restores the old data, until you run `{}`",
         next.rollback(&plan.run),

@@ -309,7 +309,7 @@ fn a_run_that_has_changed_nothing_is_dropped_and_starts_nothing() {
             refused.stderr_has(&["other cannot be read as a database", "help: "]);
         }
         let unknown = Run::of(&mut scene.recover(command, ["--from-member", "m9"])).code_is(2);
-        unknown.stderr_has(&["m9 is not in the cluster file", "m1, m2, m3"]);
+        unknown.stderr_has(&["m9 is not among the members", "m1, m2, m3"]);
     }
     scene.more_etcd = "  version: '3.6'\n".to_owned();
     scene.run().code_is(5).stderr_has(&["etcd.version is 3.6, but etcd on m1, m2, m3 is 3.5."]);

@@ -10,7 +10,7 @@ use crate::stripped_binary;
 const STATE: &str = "find /etc/lifeboat /etc/systemd/system -path '*lifeboat*' -type f \
     -exec sha256sum {} + | sort; systemctl show -p MainPID,UnitFileState lifeboat";
 
-fn install(host: &Host) {
+pub(crate) fn install(host: &Host) {
     std::fs::copy(stripped_binary(), host.path("/usr/local/bin/lifeboat")).unwrap();
 }
 
@@ -20,7 +20,7 @@ fn init_command(repo: &str, identity: Identity) -> String {
 }
 
 /// Leaves the host as Debian's package does: etcd runs on its defaults, and its user has other IDs.
-fn reinstall(host: &Host) {
+pub(crate) fn reinstall(host: &Host) {
     host.ssh(
         "systemctl stop etcd && rm -rf /etc/lifeboat /etc/etcd /var/lib/etcd/* \
          /var/lib/lifeboat /etc/systemd/system/etcd.service.d && echo '# defaults' >/etc/default/etcd && \
@@ -32,6 +32,15 @@ fn reinstall(host: &Host) {
 fn list_manifests(host: &Host) -> Vec<serde_json::Value> {
     let listed = host.ssh("lifeboat list --json").json();
     listed["backups"].as_array().unwrap().iter().map(|backup| backup["manifest"].clone()).collect()
+}
+
+/// A sheet that release 1.0.0 wrote, with the addresses of these hosts.
+fn read_released_sheet(name: &str, hosts: &Hosts) -> String {
+    let path = format!("{}/../../fixtures/recovery-sheets/{name}.txt", env!("CARGO_MANIFEST_DIR"));
+    let sheet = std::fs::read_to_string(path).unwrap();
+    (1..).zip(hosts.iter()).fold(sheet, |sheet, (number, host)| {
+        sheet.replace(&format!("192.0.2.{number}"), &host.address().to_string())
+    })
 }
 
 fn resume_command(sheet: &str) -> &str {
@@ -170,7 +179,7 @@ fn existing_backups_are_neither_pruned_nor_hidden_by_an_empty_etcd() {
 }
 
 #[test]
-fn the_recovery_sheet_restores_a_host_that_has_lost_everything() {
+fn released_sheet_restores_a_host_that_has_lost_everything() {
     let hosts = Hosts::start(1);
     let cluster = EtcdOnHosts::builder(Etcd::V3_5).start(&hosts);
     let host = &hosts[0];
@@ -181,7 +190,8 @@ fn the_recovery_sheet_restores_a_host_that_has_lost_everything() {
     // A scheduled backup would leave no history for the base below.
     host.ssh("sed -i 's/^    schedule: .*/    schedule: 0 0 29 2 */' /etc/lifeboat/lifeboat.yaml");
     let init = host.ssh("lifeboat init --yes");
-    let sheet = init.stderr_has(&["/srv/etcd backups is on etcd's own disk"]).stdout;
+    init.stderr_has(&["/srv/etcd backups is on etcd's own disk"]);
+    let sheet = read_released_sheet("one-member", &hosts);
     host.write("/srv/sheet", &sheet);
     cluster.client().put("only-in-history", "1");
     let keys = cluster.client().keys_at(cluster.client().revision());
@@ -228,7 +238,7 @@ fn the_recovery_sheet_restores_a_host_that_has_lost_everything() {
 }
 
 #[test]
-fn the_recovery_sheet_restores_three_lost_hosts() {
+fn released_sheet_restores_three_lost_hosts() {
     let hosts = Hosts::start(3);
     let cluster = EtcdOnHosts::builder(Etcd::V3_6).start(&hosts);
     let s3 = S3::start();
@@ -240,18 +250,18 @@ fn the_recovery_sheet_restores_three_lost_hosts() {
     cluster.client().put("key", "1");
     let keys = cluster.client().keys_at(cluster.client().revision());
     let key = codec::Identities::generate().1;
-    let (mut sheet, mut backups) = (String::new(), Vec::new());
+    let mut backups = Vec::new();
     for host in hosts.iter() {
         install(host);
         host.write("/srv/key.txt", key.as_bytes());
         let endpoint = proxy.url();
         let flags = "--yes --no-service --identity /srv/key.txt";
-        sheet = host.ssh(&format!("AWS_ENDPOINT_URL={endpoint} {init} {flags}")).stdout;
+        host.ssh(&format!("AWS_ENDPOINT_URL={endpoint} {init} {flags}"));
         let backup = host.ssh("lifeboat backup --json").json();
         backups.push(backup["results"][0]["name"].as_str().unwrap().to_owned());
     }
-    assert!(sheet.contains(&format!("?endpoint={}", proxy.url())), "{sheet}");
-    assert!(!sheet.contains(Identity::Admin.secret()), "{sheet}");
+    let sheet =
+        read_released_sheet("three-members", &hosts).replace("http://s3.example", &proxy.url());
     for host in hosts.iter() {
         reinstall(host);
         host.write("/srv/sheet", &sheet);

@@ -12,11 +12,12 @@ use hosts::{
     },
     platform::Platform,
 };
+use repository::listing::is_local;
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs,
-    net::{IpAddr, SocketAddr, UdpSocket},
+    net::{IpAddr, SocketAddr},
     path::Path,
     time::Duration,
 };
@@ -124,7 +125,7 @@ impl PeerQuestion {
     async fn probe(&self, host: &AgentQuestion, member: &Member) -> Probe {
         let dial = async |address: String| {
             let found = Vec::from_iter(lookup_host(address).await.into_iter().flatten());
-            let is_own = found.iter().any(|it| self.has_port(Some(it.port())) && is_local(*it));
+            let is_own = found.iter().any(|it| self.has_port(Some(it.port())) && is_local(it.ip()));
             (is_own, TcpStream::connect(&found[..]).await.is_ok())
         };
         let dials = join_all(addresses(member).map(|it| timeout(PROBE_TIMEOUT, dial(it))));
@@ -163,13 +164,6 @@ async fn query(host: &AgentQuestion, url: String) -> Option<Probe> {
     let members = timeout(PROBE_TIMEOUT, connection.members()).await.ok()?.ok()?.members;
     let has_quorum = matches!(timeout(PROBE_TIMEOUT, connection.health()).await, Ok(Ok(_)));
     Some(Probe { has_quorum, members, ..Probe::default() })
-}
-
-/// The route to one of this host's addresses has that address as its source. Nothing is sent.
-fn is_local(address: SocketAddr) -> bool {
-    let socket = UdpSocket::bind(if address.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" });
-    let source = socket.and_then(|it| it.connect(address).and_then(|()| it.local_addr()));
-    source.is_ok_and(|source| source.ip() == address.ip())
 }
 
 fn with_host(url: &str, host: &str) -> Option<String> {

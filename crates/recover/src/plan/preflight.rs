@@ -125,7 +125,11 @@ impl RecoveryPlan {
         }
         let is_left = self.replace.as_ref().is_some_and(|replace| replace.member != *label);
         let elsewhere = facts.data_elsewhere.as_ref().filter(|_| facts.service_running && !is_left);
-        if let Some(other) = elsewhere {
+        self.find_setup_problems(host).into_iter().for_each(&mut problem);
+        // The backup's files may select another data directory.
+        if let Some(other) =
+            elsewhere.filter(|_| self.setup_of(host).is_none_or(|it| it.files.is_empty()))
+        {
             problem(facts::describe_other_data_dir(other, host) + ": correct etcd.data-dir");
         }
         if self.gets_new_data(host) {

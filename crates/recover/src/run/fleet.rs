@@ -32,6 +32,8 @@ pub struct Fleet {
     pub(super) absent: BTreeSet<usize>,
     /// For how long an unreachable host is retried, if the user has set that.
     pub(super) patience: Option<Duration>,
+    /// How long the new members may take to become healthy, if the user has set that.
+    pub health_timeout: Option<Duration>,
     /// Variables and their values for hosts that fetch the backup by themselves.
     variables: Vec<(String, String)>,
     /// The SHA-256 of the program that this process has already verified on every host.
@@ -55,6 +57,7 @@ impl Fleet {
             watcher,
             absent: BTreeSet::new(),
             patience: None,
+            health_timeout: None,
             variables: Vec::new(),
             verified_agent: OnceLock::new(),
             _connections: connections,

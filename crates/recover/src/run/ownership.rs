@@ -91,6 +91,8 @@ impl RecoveryRun<'_> {
     /// The agent is synced first, because a rollback after a power loss uses it as it is.
     pub(super) async fn store_plan_on_hosts(&self, step: &RunStep) -> Result<(), RunError> {
         let yaml = quote(&self.plan.to_yaml());
+        // `adopt` needs a cluster file, even if the run was started without one.
+        let spec = quote(&self.plan.spec.to_yaml());
         let text = |host: &ResolvedHost| {
             let run_dir = self.plan.script_frame(host).run_dir();
             let agent = quote_path(&self.plan.agent.path_on(host));
@@ -98,6 +100,7 @@ impl RecoveryRun<'_> {
                 "umask 077\n\
                  if [ -e {agent} ]; then {}; fi\n\
                  mkdir -p {run_dir}\n\
+                 printf %s {spec} >{run_dir}/cluster.yaml\n\
                  printf %s {yaml} >{run_dir}/plan.yaml.part\n\
                  mv {run_dir}/plan.yaml.part {run_dir}/plan.yaml\n\
                  {}",

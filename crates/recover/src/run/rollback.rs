@@ -6,7 +6,7 @@ use crate::{
     build::{BuiltData, new_cluster_id},
     journal::JournalLineKind,
     rescue::{HOLD, TAKE},
-    steps::{MemberChange, RunStep, SEND, StepKind, list_steps},
+    steps::{MemberChange, RESUME_BACKUPS, RunStep, SEND, STAGE_FILES, StepKind, list_steps},
     survey::healthy_members,
 };
 use etcd_schema::ClusterId;
@@ -115,6 +115,10 @@ impl RecoveryRun<'_> {
         match step.id.as_str() {
             CLAIM_STEP => "Unlock the hosts".to_owned(),
             SEND => "Remove the staged data".to_owned(),
+            STAGE_FILES => "Remove the staged files".to_owned(),
+            "install-files" => "Put the hosts' earlier files back".to_owned(),
+            "pause-backups" => "Restart the backups that were running".to_owned(),
+            RESUME_BACKUPS => "Pause the backups".to_owned(),
             "stop-clients" => "Restart the etcd clients".to_owned(),
             "stop-etcd" => "Restart etcd on hosts with old data".to_owned(),
             "set-aside" => "Move any old data back into place".to_owned(),

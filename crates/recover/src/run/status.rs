@@ -82,7 +82,7 @@ fn status_script(plan: &RecoveryPlan, host: &ResolvedHost) -> String {
     let (has_data, mark) =
         (render_condition(&dirs.has_data()), quote_path(&dirs.mark_file(&dirs.data.current)));
     let mut text = format!(
-        "if [ -e {mark} ]; then echo data new; elif {has_data}; then echo data old; else echo data none; fi\n"
+        "if [ -e {mark} ] || [ -e {run_dir}/filling ]; then echo data new; elif {has_data}; then echo data old; else echo data none; fi\n"
     );
     for (place, what) in [
         (&dirs.data.old, "old aside"),

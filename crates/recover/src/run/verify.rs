@@ -1,9 +1,12 @@
 //! Compares the new cluster with what was built for it.
 
-use super::{RecoveryRun, RunError, RunEvent, wait::ELECTED_SECONDS};
+use super::{
+    RecoveryRun, RunError, RunEvent, VerifiedCluster,
+    wait::{ELECTED_SECONDS, WAIT_SECONDS},
+};
 use crate::{
-    agent::{AgentAnswer, AgentQuestion, ExpectedHash, WriteProbe, find_cluster_faults},
-    build::{BuiltData, DataHashes},
+    agent::{AgentQuestion, ExpectedHash, WriteProbe, find_cluster_faults},
+    build::BuiltData,
     journal::JournalLineKind,
     steps::RunStep,
 };
@@ -16,8 +19,9 @@ impl RecoveryRun<'_> {
         &self,
         step: &RunStep,
         built: &BuiltData,
-        hashes: DataHashes,
-    ) -> Result<Vec<(String, AgentAnswer)>, RunError> {
+        verified: &mut VerifiedCluster,
+    ) -> Result<(), RunError> {
+        let hashes = verified.hashes;
         self.report_begun(step);
         // Data that were equal once are not compared again, as clients may have had the history compacted since.
         let mut expected = match self.was_step_done(step)? {
@@ -25,12 +29,31 @@ impl RecoveryRun<'_> {
             false => Some(ExpectedHash { revision: built.revision, hash_kv: hashes.hash_kv }),
         };
         let revision = expected.map(|expected| expected.revision);
+        let may_deny = built.lacks_etcd_user(self.plan);
+        if may_deny && self.wait_for_denial(step).await? {
+            verified.not_compared = Some("etcd requires a password, which is in no backup");
+            return self.note_done_host(step, &self.fleet.hosts[0].label);
+        }
         let mut answers = self.hash_when_healthy(step, revision).await?;
+        let mut built = built.clone();
+        if self.plan.is_rancher() && answers.iter().all(|(_, answer)| answer.healthy) {
+            // The first answers may be from before the last server was promoted.
+            answers = self.hash_when_healthy(step, revision).await?;
+            // The distribution chooses the IDs, so the members only have to agree on them.
+            built.cluster_id = answers[0].1.cluster_id;
+            built.member_ids =
+                answers.iter().map(|(label, it)| (label.clone(), it.member_id)).collect();
+        }
         let first = &self.fleet.hosts[step.hosts[0].host].label;
         let probe = |probe| self.fleet.ask_member(&self.plan.agent, first, probe_question(probe));
         let (key, value) = self.plan.probe_entry();
         let written = probe(WriteProbe::Put { key: key.clone(), value }).await?;
-        if answers.iter().any(|(_, answer)| answer.hash_above_compacted) {
+        let is_compacted = answers.iter().any(|(_, answer)| answer.hash_above_compacted);
+        if is_compacted && self.plan.platform().is_some() {
+            // The API server starts with etcd, so the probe is not the first write.
+            verified.not_compared = Some("etcd has compacted the restored revision");
+            expected = None;
+        } else if is_compacted {
             let revision = built.revision.saturating_add(1);
             expected = Some(ExpectedHash { revision, hash_kv: hashes.hash_kv_probed });
             let hash = AgentQuestion {
@@ -40,7 +63,7 @@ impl RecoveryRun<'_> {
             let to_members = |host: &ResolvedHost| host.member.as_ref().map(|_| hash.clone());
             answers = self.fleet.ask_members(&self.plan.agent, to_members).await?;
         }
-        let mut faults = find_cluster_faults(built, expected, &answers);
+        let mut faults = find_cluster_faults(&built, expected, &answers);
         let removed = probe(WriteProbe::Remove { key }).await?;
         for (what, probed) in [("write", &written), ("removal", &removed)] {
             if faults.is_empty() && probed.probed.is_none() {
@@ -56,7 +79,21 @@ impl RecoveryRun<'_> {
             return Err(RunError::Cluster { faults });
         }
         answers.iter().try_for_each(|(label, _)| self.note_done_host(step, label))?;
-        Ok(answers)
+        verified.answers = answers;
+        Ok(())
+    }
+
+    /// Waits until the only member responds. Returns true if it requires a password.
+    async fn wait_for_denial(&self, step: &RunStep) -> Result<bool, RunError> {
+        let label = &self.fleet.hosts[step.hosts[0].host].label;
+        let question = AgentQuestion { as_root: true, ..AgentQuestion::waiting(1) };
+        for _ in 0..WAIT_SECONDS {
+            let answer = self.fleet.ask_member(&self.plan.agent, label, question.clone()).await?;
+            if answer.denied || answer.healthy {
+                return Ok(answer.denied);
+            }
+        }
+        Ok(false)
     }
 
     /// Reports that all hosts of a step have started it.
@@ -74,7 +111,7 @@ impl RecoveryRun<'_> {
     }
 
     /// Whether the journal says that a step was done on all hosts.
-    fn was_step_done(&self, step: &RunStep) -> Result<bool, RunError> {
+    pub(crate) fn was_step_done(&self, step: &RunStep) -> Result<bool, RunError> {
         let lines = self.journal.lines()?;
         Ok(lines.iter().any(|line| line.is(JournalLineKind::Done, &step.id) && line.host.is_none()))
     }

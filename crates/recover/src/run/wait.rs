@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use units::Revision;
 
 /// How long members may take to find each other.
-const WAIT_SECONDS: u64 = 180;
+pub(super) const WAIT_SECONDS: u64 = 180;
 /// For how long a cluster that was healthy is asked again. On slow disks it may lose its leader for some seconds at any time, and
 /// requests fail then.
 pub(super) const ELECTED_SECONDS: u64 = 30;
@@ -34,6 +34,7 @@ impl RecoveryRun<'_> {
         let asked: Vec<_> = step.hosts.iter().map(|part| &self.fleet.hosts()[part.host]).collect();
         let pods = asked.iter().any(|host| is_pod(host));
         let patience = Duration::from_secs(if pods { POD_SECONDS.into() } else { WAIT_SECONDS });
+        let patience = self.fleet.health_timeout.unwrap_or(patience);
         let begun = Instant::now();
         let mut answers: Vec<(String, AgentAnswer)> = Vec::new();
         loop {

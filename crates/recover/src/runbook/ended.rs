@@ -1,7 +1,7 @@
 //! Describes the result of a run or a rollback.
 
 use super::replace;
-use crate::{journal::JournalLine, plan::RecoveryPlan, run::RollbackOutcome};
+use crate::{journal::JournalLine, plan::RecoveryPlan, run::RollbackOutcome, setup::FileChange};
 use hosts::{
     quote_path,
     service::ServiceScript,
@@ -45,6 +45,9 @@ fn describe_kept_manifests(plan: &RecoveryPlan, lines: &[JournalLine]) -> String
     let without_data = |host: &&ResolvedHost| !plan.has_old_data(host) && plan.touches(host);
     for host in hosts.iter().filter(without_data).filter(|_| was_stopped) {
         let Service::StaticPod(manifest) = &host.service else { continue };
+        if plan.setup_of(host).is_some_and(|it| it.files.get(manifest) == Some(&FileChange::Add)) {
+            continue;
+        }
         let run_dir = plan.script_frame(host).run_dir();
         let kept = ServiceScript::new(&host.service, &run_dir).kept_manifest_path();
         let _ = writeln!(
@@ -128,10 +131,16 @@ pub fn warn_not_serving(plan: &RecoveryPlan, outcome: &RollbackOutcome) -> Optio
 pub fn list_old_data(plan: &RecoveryPlan) -> String {
     let mut text = String::new();
     let hosts = plan.hosts();
-    let had = |host: &&ResolvedHost| plan.has_old_data(host) && plan.touches(host);
+    let had =
+        |host: &&ResolvedHost| plan.has_old_data(host) && plan.touches(host) && !plan.files_only;
     for host in hosts.iter().filter(had) {
         for dir in plan.host_dirs(host).swapped_dirs() {
             let _ = writeln!(text, "{}: old data: {}", host.label, quote_path(&dir.old));
+        }
+    }
+    for (label, setup) in &plan.setups {
+        if setup.files.values().any(|change| *change == FileChange::Replace) {
+            let _ = writeln!(text, "{label}: old files: {}", quote_path(&plan.old_files_dir()));
         }
     }
     text

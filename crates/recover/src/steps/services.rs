@@ -2,6 +2,7 @@
 
 use super::{HostCommands, RunStep, StepBuilder, StepKind, new_step};
 use hosts::{
+    platform::Platform,
     quote, quote_path,
     service::ServiceScript,
     shell::{sync_file, wait_until},
@@ -24,7 +25,7 @@ impl StepBuilder<'_> {
         self.known_clients().filter(|client| !client.restart)
     }
 
-    fn shell<'s>(&'s self, service: &'s Service) -> ServiceScript<'s> {
+    pub(super) fn shell<'s>(&'s self, service: &'s Service) -> ServiceScript<'s> {
         ServiceScript::with_pods(service, &self.run_dir, &self.plan.host_facts(self.host).pods)
     }
 
@@ -46,17 +47,42 @@ impl StepBuilder<'_> {
         let begin = |client: &ClientService| self.shell(&client.service).begin_stop();
         let mut run: Vec<_> = self.clients_to_stop().filter_map(begin).collect();
         run.push(each(&|shell| shell.stop()));
-        self.new_commands(check, run.join("\n"), each(&|shell| shell.start()))
+        self.new_commands(check, run.join("\n"), each(&|shell| self.start_if_installed(&shell)))
+    }
+
+    /// A rollback may have removed the unit or the manifest that the run had installed.
+    fn start_if_installed(&self, shell: &ServiceScript<'_>) -> String {
+        if self.plan.setups.is_empty() {
+            return shell.start();
+        }
+        format!(
+            "if {}; then\n{}\nelse {}; fi",
+            shell.test_is_known(),
+            shell.start(),
+            shell.allow_start()
+        )
+    }
+
+    /// RKE2's etcd is a pod that outlives its unit.
+    fn stop_etcd_service(&self) -> String {
+        let stop = self.etcd_shell().stop();
+        match self.installation().filter(|it| it.platform == Platform::Rke2) {
+            Some(server) => format!("{stop}\n{{ {}; }} >&2", server.stop_command()),
+            None => stop,
+        }
     }
 
     pub(super) fn stop_etcd(&self) -> HostCommands {
         let etcd = self.etcd_shell();
         let free = format!("{} && {}", etcd.test_is_stopped(), self.test_db_unlocked());
-        let run = format!("{}\n{}", etcd.stop(), self.wait_until_db_unlocked());
+        let run = format!("{}\n{}", self.stop_etcd_service(), self.wait_until_db_unlocked());
+        // Before its files were installed, the host may have used another data directory.
+        let facts = self.plan.host_facts(self.host);
+        let ran_elsewhere = facts.service_running && facts.data_elsewhere.is_some();
         let undo = format!(
             "if {}; then\n{}\nelse {}; fi",
-            self.test_has_log(),
-            etcd.start(),
+            if ran_elsewhere { "true".to_owned() } else { self.test_has_log() },
+            self.start_if_installed(&etcd),
             etcd.allow_start()
         );
         self.new_commands(format!("{} || {{ {free}; }}", self.test_started()), run, undo)
@@ -80,7 +106,7 @@ impl StepBuilder<'_> {
         format!(
             "if {}; then\n{}\nfi\n{}",
             etcd.test_is_running(),
-            etcd.stop(),
+            self.stop_etcd_service(),
             self.wait_until_db_unlocked()
         )
     }
@@ -108,7 +134,7 @@ impl StepBuilder<'_> {
             "if {started} || {{ {} && {{ {}; }}; }}; then\n{}\n{}\nrm -f {mark}\nfi",
             self.test_swapped(),
             etcd.test_is_running(),
-            etcd.stop(),
+            self.stop_etcd_service(),
             self.note_has_run()
         );
         HostCommands { undo, ..self.require_disks(self.new_commands(check, run, String::new())) }

@@ -22,7 +22,12 @@ impl StepBuilder<'_> {
         let run = format!("{stop}\n{}", render_actions(&step.run));
         let is_aside = test_exists(&self.dirs.data.old);
         let undo = format!("if {is_aside}; then\n{stop}\nfi\n{}", render_actions(&step.undo));
-        self.require_disks(self.new_commands(render_condition(&step.is_done), run, undo))
+        let mut check = render_condition(&step.is_done);
+        // A server that is joining has new data without the run's mark.
+        if self.joins() {
+            check = format!("{} || {check}", self.test_started());
+        }
+        self.require_disks(self.new_commands(check, run, undo))
     }
 
     pub(super) fn swap_in(&self) -> HostCommands {

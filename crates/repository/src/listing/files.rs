@@ -51,8 +51,9 @@ fn find_source(peer: IpAddr) -> Option<IpAddr> {
     Some(socket.local_addr().ok()?.ip())
 }
 
-/// Binding to the address would prove nothing: hosts with a virtual IP often allow any.
-fn is_local(address: IpAddr) -> bool {
+/// Whether this machine has the address. Binding to it would not show that: hosts with a virtual
+/// IP often allow any.
+pub fn is_local(address: IpAddr) -> bool {
     find_source(address) == Some(address)
 }
 
@@ -84,6 +85,11 @@ impl Manifest {
         self.include.is_some() && (self.files_host().is_none() || self.has_files_of(host))
     }
 
+    /// Whether its files have every Kubernetes encryption key that those of `other` have.
+    pub fn has_keys_of(&self, other: &Self) -> bool {
+        other.included_keys().iter().all(|key| self.included_keys().contains(key))
+    }
+
     fn included_keys(&self) -> &[String] {
         self.include.as_ref().and_then(|it| it.encryption_keys.as_deref()).unwrap_or_default()
     }
@@ -96,6 +102,19 @@ impl Listing {
         usable.map(|backup| &backup.manifest).filter(|it| it.include.is_some()).collect()
     }
 
+    /// Among the backups with files, lists the last one up to `base`, and then the later ones.
+    pub fn list_nearest_files(
+        &self,
+        base: &Manifest,
+        is_meant: &dyn Fn(&Manifest) -> bool,
+    ) -> Vec<&Manifest> {
+        let mut meant = self.list_with_files();
+        meant.retain(|it| is_meant(it));
+        meant.sort_by_key(|it| it.finished);
+        let earlier = meant.partition_point(|it| it.finished <= base.finished);
+        meant.split_off(earlier.saturating_sub(1))
+    }
+
     /// Selects the files for a restore of `base` on this machine, whose name is `host`: its own,
     /// else those of a host with its name, else those of `base`. `status` judges the same files.
     pub fn find_files<'l>(&'l self, base: &'l Manifest, host: &str) -> Option<FoundFiles<'l>> {
@@ -105,12 +124,8 @@ impl Listing {
         }
         let mut all = self.list_with_files();
         all.sort_by_key(|it| it.finished);
-        // The last one up to the base, and then the later ones in order.
-        let nearest = |is_meant: &dyn Fn(&Manifest) -> bool| -> Vec<&'l Manifest> {
-            let mut meant: Vec<_> = all.iter().copied().filter(|it| is_meant(it)).collect();
-            let earlier = meant.partition_point(|it| it.finished <= base.finished);
-            meant.split_off(earlier.saturating_sub(1))
-        };
+        let nearest =
+            |is_meant: &dyn Fn(&Manifest) -> bool| self.list_nearest_files(base, is_meant);
         let of_any_host = nearest(&|it| it.files_host().is_some()).first().copied();
         let Some(of_point) = base.include.is_some().then_some(base).or(of_any_host) else {
             // A base that was built from history has no files, so those of its predecessor apply.
@@ -130,8 +145,7 @@ impl Listing {
         if own.is_empty() {
             own = nearest(&has_name);
         }
-        let keys = of_point.included_keys();
-        Some(match own.iter().find(|it| keys.iter().all(|key| it.included_keys().contains(key))) {
+        Some(match own.iter().find(|it| it.has_keys_of(of_point)) {
             Some(&own) => found(own),
             None => FoundFiles { extracted: of_point, without_keys: own.first().copied() },
         })

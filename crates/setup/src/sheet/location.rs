@@ -4,7 +4,7 @@ use settings::{RepositorySettings, split_store_url};
 use std::collections::BTreeMap;
 
 /// For a URL scheme and a store option, the variables that stand in for it, by precedence.
-const OPTION_VARIABLES: [(&str, &str, &[&str]); 5] = [
+pub(crate) const OPTION_VARIABLES: [(&str, &str, &[&str]); 5] = [
     ("s3", "endpoint", &["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"]),
     ("s3", "region", &["AWS_REGION", "AWS_DEFAULT_REGION"]),
     ("gcs", "endpoint", &["STORAGE_EMULATOR_HOST"]),
@@ -19,8 +19,6 @@ const FILE_OPTIONS: [&str; 3] = ["ca", "credential-file", "sse-key-file"];
 pub(super) struct Location {
     /// The URL with all options, including those from the environment.
     pub(super) url: String,
-    /// The service's variables that are part of the location.
-    pub(super) variables: Vec<(&'static str, String)>,
     /// The files that the URL names.
     pub(super) files: Vec<String>,
 }
@@ -33,7 +31,7 @@ impl Location {
     ) -> Self {
         let (_, mut given) = split_store_url(&repository.url, &repository.options);
         let scheme = repository.url.split_once("://").map_or("", |(scheme, _)| scheme);
-        let (mut options, mut variables) = (repository.options.clone(), Vec::new());
+        let mut options = repository.options.clone();
         for (of_scheme, option, names) in OPTION_VARIABLES {
             if !of_scheme.eq_ignore_ascii_case(scheme) || given.contains_key(option) {
                 continue;
@@ -47,11 +45,9 @@ impl Location {
             let lacks_scheme = name == "STORAGE_EMULATOR_HOST" && !value.contains("://");
             let prefix = if lacks_scheme { "http://" } else { "" };
             options.insert(option.to_owned(), format!("{prefix}{value}"));
-            variables.push((name, value.clone()));
         }
         Self {
             url: add_options(&repository.url, &options),
-            variables,
             files: FILE_OPTIONS.iter().filter_map(|option| given.remove(*option)).collect(),
         }
     }

@@ -2,6 +2,10 @@
 
 use crate::discover::gather::HostInventory;
 use crate::spec::{ClientService, Service};
+use std::{
+    net::{IpAddr, Ipv4Addr, SocketAddr},
+    str::FromStr,
+};
 
 /// In the order in which they are started: the others need the API server. They are stopped in the same order.
 pub(super) fn find_clients(inventory: &HostInventory) -> Vec<ClientService> {
@@ -24,8 +28,13 @@ pub(super) fn find_clients(inventory: &HostInventory) -> Vec<ClientService> {
                 .iter()
                 .find(|(unit, _)| *unit == format!("{name}.service"))
         });
-        let port = flags.and_then(|(_, text)| read_secure_port(text)).unwrap_or(6443);
-        let ready = (name == "kube-apiserver").then(|| format!("https://127.0.0.1:{port}/readyz"));
+        let flags = flags.map_or("", |(_, text)| text);
+        let address = read_flag(flags, "--bind-address").filter(|it: &IpAddr| !it.is_unspecified());
+        let address = SocketAddr::new(
+            address.unwrap_or(Ipv4Addr::LOCALHOST.into()),
+            read_flag(flags, "--secure-port").unwrap_or(6443),
+        );
+        let ready = (name == "kube-apiserver").then(|| format!("https://{address}/readyz"));
         clients.push(ClientService { service, ready, restart: name == "kubelet" });
     }
     clients
@@ -51,9 +60,8 @@ fn is_unit_used(inventory: &HostInventory, name: &str) -> bool {
     })
 }
 
-fn read_secure_port(flags: &str) -> Option<u16> {
-    let value = flags.lines().find_map(|line| line.strip_prefix("--secure-port"))?;
-    let digits = value.trim_start_matches(['=', ' ']);
-    let end = digits.find(|c: char| !c.is_ascii_digit()).unwrap_or(digits.len());
-    digits[..end].parse().ok()
+fn read_flag<T: FromStr>(flags: &str, name: &str) -> Option<T> {
+    let value = flags.lines().find_map(|line| line.strip_prefix(name))?;
+    let is_end = |c: char| !c.is_ascii_hexdigit() && !".:".contains(c);
+    value.trim_start_matches(['=', ' ']).split(is_end).next()?.parse().ok()
 }

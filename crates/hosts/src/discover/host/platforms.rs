@@ -86,6 +86,8 @@ fn reset_arguments(words: &[String]) -> Vec<String> {
             omits = matches!(name, "t" | "s" | "d" | "server")
                 || OMITTED.iter().any(|part| name.contains(part))
                 || text.contains("(redacted)")
+// A unit from a backup has not been redacted.
+|| text.to_lowercase().contains("passw") || (text.contains("://") && text.contains('@')) || (is_passed_on && text.to_lowercase().contains("secret="))
                 || (name.starts_with("kube-") && name.ends_with("-env"))
                 || (is_passed_on && text.split('=').nth(1).is_some_and(is_secret));
         }

@@ -6,7 +6,7 @@ use super::{
 };
 use jiff::Timestamp;
 use serde_json::Value;
-use std::fs;
+use std::{collections::BTreeSet, fs};
 use testbed::{Host, Identity, Run, SplitMix};
 
 /// Each host that reported "Protected" is replaced by a new one. The others made no promise about
@@ -15,6 +15,16 @@ pub(super) fn recover_and_check(site: &Site, verdicts: &[Option<Value>], random:
     let protected: Vec<_> = (0..verdicts.len()).filter(|at| verdicts[*at].is_some()).collect();
     let (sheet, key) = take_sheet_and_key(site, &site.hosts[choose(random, &protected)]);
     let files: Vec<_> = site.members().iter().map(list_files).collect();
+    if verdicts.len() > 1 {
+        // One host is lost first, and the user tries to restore it alone while the others serve.
+        let host = &site.hosts[protected[0]];
+        site.hosts.replace(protected[0]);
+        install(host);
+        let alone = format!("--yes --allow-healthy --discover {}", host.address());
+        let run = run_sheet_on(host, &sheet, &key, &alone);
+        check_one_cluster(site);
+        run.code_is(5);
+    }
 
     for (index, host) in site.members().iter().enumerate() {
         if protected.contains(&index) {
@@ -28,19 +38,17 @@ pub(super) fn recover_and_check(site: &Site, verdicts: &[Option<Value>], random:
             ));
         }
     }
-    let is_alone = verdicts.len() == 1;
-    for host in protected.iter().map(|index| &site.hosts[*index]) {
-        host.write("/srv/sheet", &sheet);
-        host.write("/srv/key.txt", &key);
-        let step = if is_alone { "" } else { "files" };
-        host.ssh(&format!("{} cd /srv && sh sheet {step}", export_credentials()));
-    }
-    if !is_alone {
-        fs::write(site.hosts.folder().join("key.txt"), key).unwrap();
-        let mut shell = site.hosts.admin_shell(&sheet);
-        shell.args(["--yes", "--agent"]).arg(site.hosts.lifeboat_launcher());
-        Run::of(shell.envs(Identity::Admin.env())).ok();
-    }
+    let run = match site.members() {
+        [only] => run_sheet_on(only, &sheet, &key, ""),
+        _ => {
+            fs::write(site.hosts.folder().join("key.txt"), key).unwrap();
+            let mut shell = site.hosts.admin_shell(&sheet);
+            shell.args(["--yes", "--agent"]).arg(site.hosts.lifeboat_launcher());
+            Run::of(shell.envs(Identity::Admin.env()))
+        }
+    };
+    run.ok();
+    check_one_cluster(site);
 
     let recovered = site.read_state();
     let reached = site.states.iter().rposition(|state| state.data == recovered.data);
@@ -54,6 +62,23 @@ pub(super) fn recover_and_check(site: &Site, verdicts: &[Option<Value>], random:
         }
         check_encryption_keys(site, host);
     }
+}
+
+fn run_sheet_on(host: &Host, sheet: &str, key: &str, arguments: &str) -> Run {
+    host.write("/srv/sheet", sheet);
+    host.write("/srv/key.txt", key);
+    host.try_ssh(&format!("{} cd /srv && sh sheet {arguments}", export_credentials()))
+}
+
+/// Deleting an absent key needs quorum like any write, and leaves the data as it is.
+fn check_one_cluster(site: &Site) {
+    let running = (0..site.members().len()).filter(|at| site.hosts[*at].is_active("etcd"));
+    let writes =
+        running.map(|at| site.etcd.client().try_etcdctl_at(at, ["del", "absent", "-w", "json"]));
+    let accepted = writes.filter(|write| write.code == Some(0));
+    let clusters: BTreeSet<_> =
+        accepted.map(|write| write.json()["header"]["cluster_id"].to_string()).collect();
+    assert!(clusters.len() < 2, "two clusters accept writes: {clusters:?}");
 }
 
 /// The user has the host's sheet, and only the key that it names. A key that should be on the

@@ -1,0 +1,151 @@
+//! Which cluster is recovered: that of a cluster file, or the one in the backups.
+
+use super::{
+    args::ClusterArgs,
+    backup::{BackupArgs, BackupSource},
+    discover::DiscoverArgs,
+    platform::print_selected,
+};
+use crate::{
+    context::CommandContext,
+    inspect::command_line::repeat_flags,
+    report::{Exit, Failure, help},
+};
+use hosts::{
+    quote,
+    spec::{ClusterName, ClusterSpec, SshSettings},
+};
+use recover::{DiscoveredCluster, DiscoveryError, DiscoveryRequest, RecoveryPlan};
+use std::collections::BTreeSet;
+
+/// The cluster, as far as it is known without its hosts.
+pub(super) struct Target {
+    pub(super) name: ClusterName,
+    file: Option<ClusterSpec>,
+}
+
+impl Target {
+    /// Loads the cluster file if one is named, after generating it on request.
+    pub(super) fn select(
+        context: &CommandContext,
+        cluster: &ClusterArgs,
+        discover: &DiscoverArgs,
+        backup: &mut BackupArgs,
+        as_shell: bool,
+    ) -> Result<Self, Failure> {
+        if let Some(file) = &cluster.spec {
+            discover.make_spec_file(context, file, Some(backup), as_shell)?;
+            let spec = cluster.load_spec()?;
+            return Ok(Self { name: spec.cluster.clone(), file: Some(spec) });
+        }
+        let name = backup.name_cluster(context, discover.cluster.as_deref())?.parse();
+        let name =
+            name.map_err(|error| Failure::new(Exit::Usage, format!("{error}"), "pass --cluster"))?;
+        Ok(Self { name, file: None })
+    }
+
+    /// Finds the backup and the hosts of a new run.
+    pub(super) fn locate(
+        self,
+        context: &CommandContext,
+        cluster: &ClusterArgs,
+        discover: &DiscoverArgs,
+        backup: &mut BackupArgs,
+    ) -> Result<(DiscoveredCluster, Option<BackupSource>), Failure> {
+        if let Some(spec) = self.file {
+            backup.rescue.resolve_member(&spec)?;
+            let source = backup.find_backup_if_needed(context, &spec)?;
+            return Ok((DiscoveredCluster { spec, ..DiscoveredCluster::default() }, source));
+        }
+        let named = ClusterSpec { cluster: self.name.clone(), ..ClusterSpec::default() };
+        let source = backup.find_backup_if_needed(context, &named)?;
+        let request = DiscoveryRequest {
+            cluster: self.name.clone(),
+            // A URL that was rejected may contain credentials.
+            backup: backup.to_spec().filter(|_| source.is_some()),
+            point: source.as_ref().and_then(|source| source.point.in_repository()),
+            hosts: discover.list_named_hosts(context)?,
+            ssh: SshSettings { local: Some(true), ..discover.ssh_settings() },
+            from_member: backup.rescue.is_requested(),
+            has_password: context.connection.connect_options()?.credentials.is_some(),
+        };
+        let found = context.block_on(async { Ok(request.discover().await) })?;
+        if let Err(DiscoveryError::Procedure(platform)) = &found {
+            print_selected(context, *platform, discover, backup)?;
+        }
+        let found = found.map_err(|error| self.explain(error, backup))?;
+        for warning in &found.warnings {
+            stderr_line!("warning: {warning}");
+        }
+        backup.rescue.resolve_member(&found.spec)?;
+        cluster.discovered.get_or_init(|| found.clone());
+        Ok((found, source))
+    }
+
+    /// The description with which an unfinished run resumes. Its hosts are halfway changed, so
+    /// they are not discovered again.
+    pub(super) fn resume(
+        self,
+        plan: &RecoveryPlan,
+        cluster: &ClusterArgs,
+        discover: &DiscoverArgs,
+    ) -> Result<ClusterSpec, Failure> {
+        if let Some(spec) = self.file {
+            return Ok(spec);
+        }
+        let (mut spec, ssh) = (plan.spec.clone(), discover.ssh_settings());
+        let hosts: BTreeSet<_> = spec.hosts.iter().map(|it| it.host.clone()).collect();
+        if !discover.discover.is_empty() && hosts != discover.discover.iter().cloned().collect() {
+            return Err(Failure::new(
+                Exit::Refused,
+                format!(
+                    "unfinished run {} has other hosts: {}",
+                    plan.run,
+                    Vec::from_iter(hosts).join(", ")
+                ),
+                format!(
+                    "omit --discover to resume it, or run `{}`",
+                    super::NextCommands::for_cluster(cluster).rollback(&plan.run)
+                ),
+            ));
+        }
+        if ssh != SshSettings::default() {
+            (spec.ssh.user, spec.ssh.config, spec.ssh.options) =
+                (ssh.user, ssh.config, ssh.options);
+        }
+        let (setups, warnings) = (plan.setups.clone(), Vec::new());
+        cluster.discovered.get_or_init(|| DiscoveredCluster {
+            spec: spec.clone(),
+            setups,
+            warnings,
+        });
+        Ok(spec)
+    }
+
+    fn explain(&self, error: DiscoveryError, backup: &BackupArgs) -> Failure {
+        let more = match &error {
+            DiscoveryError::Unreachable { reachable, .. } if !reachable.is_empty() => {
+                let newer = match backup.rescue.is_requested() {
+                    true => "",
+                    false => {
+                        "; their data may be newer than the backup, and --from-member newest restores that"
+                    }
+                };
+                format!(
+                    "\nhelp: to recover only the hosts that responded, add --discover {}{newer}",
+                    quote(&reachable.join(","))
+                )
+            }
+            DiscoveryError::Incomplete { hosts, .. } => format!(
+                ": lifeboat recover plan {0}.yaml --cluster {0} --discover {1}{2}{3}\n\
+                 help: or list only the hosts to recover with --discover",
+                self.name,
+                quote(&hosts.join(",")),
+                repeat_flags::<BackupArgs>(|_| true),
+                repeat_flags::<DiscoverArgs>(|flag| flag.starts_with("ssh-")),
+            ),
+            _ => String::new(),
+        };
+        Failure { help: Some(help(&error) + &more), ..error.into() }
+    }
+}

@@ -1,0 +1,99 @@
+//! `recover` on k3s servers, with the stand-in `k3s.sh` under a real systemd.
+
+use crate::sheet::Site;
+use testbed::{Etcd, EtcdOnHosts, Host, Hosts, Run};
+
+const CONFIG: &str = "/etc/rancher/k3s/config.yaml";
+
+fn install_k3s(host: &Host) {
+    let (etcd, address) = (Etcd::V3_6.folder_on_host(), host.address());
+    host.write("/opt/k3s-stand-in", format!("PATH={etcd}:$PATH address={address}\n"));
+    host.write("/usr/local/bin/k3s", include_str!("k3s.sh"));
+    host.ssh("chmod +x /usr/local/bin/k3s && systemctl mask --now etcd");
+}
+
+/// Each server joins the one before it, by a flag of its unit.
+fn start_servers() -> (EtcdOnHosts, Site) {
+    let hosts = Hosts::start(3);
+    let cluster = EtcdOnHosts::builder(Etcd::V3_6).lay_out(&hosts);
+    let mut join = String::new();
+    for host in hosts.iter() {
+        install_k3s(host);
+        host.write(CONFIG, "token: first\n");
+        host.write(
+            "/etc/systemd/system/k3s.service",
+            format!(
+                "[Install]\nWantedBy=multi-user.target\n[Service]\nType=notify\nNotifyAccess=all\n\
+             ExecStart=/usr/local/bin/k3s \\\n  server \\\n  {join} \\\n\n"
+            ),
+        );
+        host.ssh(
+            "set -e; tls=/var/lib/rancher/k3s/server/tls/etcd; mkdir -p $tls; cd /etc/etcd/pki
+             cp ca.pem $tls/server-ca.crt
+             for name in server client; do cp $name.pem $tls/$name.crt; cp $name-key.pem $tls/$name.key; done
+             systemctl enable --now k3s",
+        );
+        join = format!("'--server=https://{}:6443'", host.address());
+    }
+    cluster.client().put("key", "backed up");
+    (cluster, Site::protect(hosts, ""))
+}
+
+fn read_key(cluster: &EtcdOnHosts, index: usize) -> String {
+    cluster.client().try_etcdctl_at(index, ["get", "key", "--print-value-only"]).ok().stdout
+}
+
+#[test]
+fn k3s_returns_to_before_a_token_rotation_and_onto_blank_hosts() {
+    let (cluster, site) = start_servers();
+    site.on_all("systemctl stop lifeboat");
+    cluster.client().etcdctl(["del", "--prefix", "/bootstrap/"]);
+    cluster.client().put("key", "later");
+    // No backup has this file, so installing the earlier files leaves the new token configured.
+    site.on_all(&format!(
+        "mkdir {CONFIG}.d && echo 'token: first-2' >{CONFIG}.d/new.yaml && systemctl restart k3s"
+    ));
+    let list_files = || {
+        site.hosts[1]
+            .ssh(
+                "find /etc/rancher /var/lib/rancher/k3s/server/t* -type f | sort | xargs sha256sum",
+            )
+            .stdout
+    };
+    let files = list_files();
+
+    site.recover("--dry-run").ok();
+    assert_eq!(read_key(&cluster, 0), "later\n");
+    let run = site.recover_to_protected("--allow-healthy");
+    assert!(run.stdout.contains("3 members healthy") && run.stdout.contains("matching the backup"));
+    run.stderr_has(&["only against a stand-in", "zz-lifeboat-token.yaml overrides it"]);
+    site.hosts[2].ssh("systemctl restart k3s");
+    assert_eq!(read_key(&cluster, 2), "backed up\n");
+
+    Run::of(&mut site.hosts.admin_shell("lifeboat recover rollback --yes")).ok();
+    assert_eq!((read_key(&cluster, 1), list_files()), ("later\n".to_owned(), files));
+
+    site.hosts[0].ssh("lifeboat backup");
+    site.replace_hosts();
+    site.recover("").code_is(1).stderr_has(&["/usr/local/bin/k3s is not installed"]);
+    site.hosts.iter().for_each(install_k3s);
+    site.recover_to_protected("");
+    assert_eq!(read_key(&cluster, 2), "later\n");
+}
+
+#[test]
+fn k3s_offers_and_restores_the_data_of_a_survivor() {
+    let (cluster, site) = start_servers();
+    site.on_all("systemctl stop lifeboat");
+    cluster.client().put("key", "later");
+    assert_eq!(read_key(&cluster, 2), "later\n");
+    // The third server's unit joins the second, which stays lost.
+    site.hosts.replace(1);
+    site.hosts[0].ssh("systemctl stop k3s && rm -r /var/lib/rancher/k3s/server/db");
+    let hosts = format!("--discover {},{}", site.hosts[0].address(), site.hosts[2].address());
+    let plan = site.recover(&format!("{hosts} --dry-run")).ok();
+    assert!(plan.stdout.contains("--from-member h3"), "{plan}");
+    let run = site.recover(&format!("{hosts} --from-member h3")).ok();
+    assert!(run.stdout.contains("2 members healthy"), "{run}");
+    assert_eq!(read_key(&cluster, 0), "later\n");
+}

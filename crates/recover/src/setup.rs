@@ -1,0 +1,214 @@
+//! What a host needs besides etcd's data: its files, its distribution and its backup service.
+//!
+//! A run without a cluster file derives these from the repository and the hosts. The plan has only
+//! paths. Contents and credentials are [`StepInputs`], which each process loads again.
+
+use crate::plan::RecoveryPlan;
+use hosts::{
+    facts::HostFacts,
+    platform::{Installation, Platform},
+    service::unit_name,
+    spec::{ResolvedHost, Service},
+};
+use repository::BackupId;
+use serde::{Deserialize, Serialize};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::{Path, PathBuf},
+};
+
+mod archive;
+mod cluster;
+mod error;
+mod host;
+mod inputs;
+
+pub use cluster::{DiscoveredCluster, DiscoveryRequest};
+pub use error::DiscoveryError;
+pub use inputs::{HostSecrets, StepInputs};
+
+/// What a run does on one host besides restoring etcd's data.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "kebab-case")]
+pub struct HostSetup {
+    /// The backup that has the host's files of the restored point.
+    pub(crate) files_from: Option<BackupId>,
+    /// The host's latest backup. Lifeboat's own config file must not go back in time.
+    pub(crate) config_from: Option<BackupId>,
+    /// The paths that the host lacks, or that differ from the backup's.
+    pub(crate) files: BTreeMap<PathBuf, FileChange>,
+    /// Encryption configurations that stay, because they only add to the backup's.
+    pub(crate) kept: Vec<PathBuf>,
+    /// `USER:GROUP` of etcd's unit. A new host may have other IDs for them.
+    pub(crate) etcd_owner: Option<String>,
+    /// etcd's certificates and settings, whose owners in the backup show the earlier IDs.
+    pub(crate) etcd_files: BTreeSet<PathBuf>,
+    /// The version of etcd once the files are installed.
+    pub(crate) etcd_version: Option<String>,
+    /// When each of the installed certificates expires, in seconds since 1970.
+    pub(crate) expiry: BTreeMap<PathBuf, i64>,
+    pub(crate) platform: Option<Installation>,
+    pub(crate) backups: Option<BackupService>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum FileChange {
+    Directory,
+    Add,
+    Replace,
+}
+
+/// How a host backs up the cluster.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "kebab-case")]
+pub(crate) struct BackupService {
+    /// The cluster's name in the config file.
+    pub(crate) cluster: String,
+    /// Whether the host has lost its config file, key or credentials.
+    pub(crate) needs_init: bool,
+    /// Whether the config file names a private key that the host lacks. Others never receive one.
+    pub(crate) needs_key: bool,
+    /// Whether etcd's password is lost, and the user has not specified it.
+    pub(crate) lacks_password: bool,
+    /// The repository, if it is a directory.
+    pub(crate) directory: Option<PathBuf>,
+}
+
+impl HostSetup {
+    /// Whether the backup has files that the host lacks.
+    pub fn lacks_files(&self) -> bool {
+        self.files.values().any(|change| *change == FileChange::Add)
+    }
+
+    fn installs(&self, service: &Service) -> bool {
+        match service {
+            Service::StaticPod(manifest) => self.files.contains_key(manifest),
+            Service::Systemd(unit) => {
+                self.files.contains_key(&Path::new("/etc/systemd/system").join(unit_name(unit)))
+            }
+            Service::Command(_) => false,
+        }
+    }
+
+    /// Changes the facts to what they will be when etcd starts.
+    pub(crate) fn anticipate(&self, host: &ResolvedHost, facts: &mut HostFacts) {
+        let is_installed = |file: &Path| {
+            let changes =
+                |path| self.files.get(path).is_some_and(|it| *it != FileChange::Directory);
+            file.ancestors().any(changes)
+        };
+        facts.missing_files.retain(|file| !is_installed(Path::new(file)));
+        facts.service_known |= self.installs(&host.service);
+        for (client, (is_known, _)) in host.clients.iter().zip(&mut facts.clients) {
+            *is_known |= self.installs(&client.service);
+        }
+        if let Some(file) = host.certificates.cert.as_ref().filter(|file| is_installed(file)) {
+            facts.certificate_ends = self.expiry.get(file).copied();
+        }
+        if let Some(file) = host.server_certificate.as_ref().filter(|file| is_installed(file)) {
+            facts.server_certificate_ends = self.expiry.get(file).copied();
+            facts.names_not_in_certificate.clear();
+        }
+        if !self.files.is_empty() {
+            // Without a version, the data is built for that of the backup.
+            facts.etcd_version = self.etcd_version.clone().filter(|_| self.platform.is_none());
+            (facts.service_disabled, facts.etcd_name) = (false, None);
+        }
+        // A distribution names its members and renews its certificates when it starts.
+        if let Some(installation) = &self.platform {
+            (facts.etcd_name, facts.certificate_ends) = (None, None);
+            facts.data.iter_mut().for_each(|data| data.foreign = None);
+            facts.missing_files.retain(|_| !installation.platform.is_rancher());
+        }
+    }
+
+    fn describe_files(&self) -> Vec<String> {
+        let Some(backup) = self.files_from else {
+            return vec!["keeps its own files; none are installed".to_owned()];
+        };
+        let with = |change| self.files.iter().filter(move |(_, it)| **it == change);
+        let (added, replaced) = (with(FileChange::Add).count(), with(FileChange::Replace));
+        let count = replaced.clone().count();
+        let mut lines = vec![format!("{added} to add, {count} to replace, from backup {backup}")];
+        lines.extend(replaced.map(|(path, _)| format!("replaces {}", path.display())));
+        lines.extend(self.kept.iter().map(|path| {
+            format!("keeps {}, which has all of the backup's encryption keys", path.display())
+        }));
+        lines
+    }
+}
+
+impl RecoveryPlan {
+    pub(crate) fn setup_of(&self, host: &ResolvedHost) -> Option<&HostSetup> {
+        self.setups.get(&host.label)
+    }
+
+    /// The distribution that runs etcd.
+    pub fn platform(&self) -> Option<Platform> {
+        find_platform(&self.setups)
+    }
+
+    /// Whether the first host is restored by a cluster reset, and the others join it.
+    pub(crate) fn is_rancher(&self) -> bool {
+        self.platform().is_some_and(Platform::is_rancher)
+    }
+
+    /// Where a host keeps replaced files. It is outside the state directory, whose owner systemd
+    /// changes, and outside the directory of manifests, where the kubelet would start them.
+    pub(crate) fn old_files_dir(&self) -> PathBuf {
+        format!("/var/backups/lifeboat-{}", self.run).into()
+    }
+
+    pub(crate) fn find_setup_problems(&self, host: &ResolvedHost) -> Vec<String> {
+        let (facts, mut problems) = (self.host_facts(host), Vec::new());
+        let is_mount =
+            facts.data.as_ref().is_some_and(|it| it.disk.as_ref() == Some(&host.data_dir));
+        if self.is_rancher() && is_mount {
+            let path = host.data_dir.display();
+            problems.push(format!(
+                "a cluster reset cannot rename the mount point {path}: mount its parent instead"
+            ));
+        }
+        if self.files_only && self.setup_of(host).is_none_or(|it| it.files_from.is_none()) {
+            problems
+                .push("no backup has its files: use the name and address of the lost host".into());
+        }
+        let is_pod = matches!(host.service, Service::StaticPod(_));
+        let mut clients = host.clients.iter().zip(&facts.clients);
+        let lacks_kubelet =
+            clients.any(|(it, (known, _))| it.service.name() == "kubelet" && !known);
+        if is_pod && lacks_kubelet && self.setup_of(host).is_some() {
+            problems
+                .push("the kubelet is not installed: install the packages of the lost host".into());
+        }
+        problems
+    }
+}
+
+fn find_platform(setups: &BTreeMap<String, HostSetup>) -> Option<Platform> {
+    setups.values().find_map(|setup| Some(setup.platform.as_ref()?.platform))
+}
+
+/// Describes the hosts' files, backups and distribution, as lines of a plan's summary.
+pub fn describe_setups(setups: &BTreeMap<String, HostSetup>) -> String {
+    let mut lines = Vec::new();
+    for (label, setup) in setups {
+        lines.extend(setup.describe_files().iter().map(|it| ("files", format!("{label}: {it}"))));
+    }
+    for (label, setup) in setups {
+        let Some(service) = setup.backups.as_ref().filter(|it| it.needs_init) else { continue };
+        let key = if service.needs_key { " and private key" } else { "" };
+        lines.push((
+            "backups",
+            format!("{label}: set up again, with this command's store credentials{key}"),
+        ));
+    }
+    lines.extend(find_platform(setups).filter(|it| it.is_rancher()).map(|platform| {
+        ("tested", format!("only against a stand-in, not against {} itself", platform.name()))
+    }));
+    let format = |(key, text): (&str, String)| {
+        format!("  {key:<9} {}\n", text.replace(char::is_control, " "))
+    };
+    lines.into_iter().map(format).collect()
+}

@@ -1,0 +1,309 @@
+//! Describes a cluster from its backups and its hosts, in place of a cluster file.
+
+use super::{DiscoveryError, HostSetup, archive::StoredFiles, find_platform, host::PreparedHost};
+use crate::survey::ClusterSurvey;
+use futures::future::{join_all, try_join_all};
+use hosts::{
+    discover::{
+        DiscoverySources, FileOverlay, Finding, HostEtcd, HostReport, KnownMember, KnownMembers,
+        describe_cluster, host_of_url, remote_host_of_url, visit_host,
+    },
+    platform::{Installation, Platform, is_recoverable},
+    spec::{BackupSource, ClusterName, ClusterSpec, HostSpec, MemberSpec, SshSettings},
+    ssh::{RemoteHost, SshConnections, is_this_machine},
+};
+use repository::{Manifest, lease::this_host, listing::Listing};
+use source::RepositoryPoint;
+use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf};
+
+const THIS_HOST: &str = "localhost";
+
+/// What is known before the hosts are inspected.
+pub struct DiscoveryRequest<'a> {
+    /// The cluster's name.
+    pub cluster: ClusterName,
+    /// Where its backups are.
+    pub backup: Option<BackupSource>,
+    /// The point to restore, if it is in a repository.
+    pub point: Option<&'a RepositoryPoint>,
+    /// The hosts that the user has named. The default is those of the members, or else this one.
+    pub hosts: Vec<String>,
+    /// How the hosts are reached.
+    pub ssh: SshSettings,
+    /// Whether a member's data is restored instead of the point.
+    pub from_member: bool,
+    /// Whether the user has specified etcd's password, which is in no backup.
+    pub has_password: bool,
+}
+
+/// A cluster as it will be once its hosts have their files.
+#[derive(Clone, Debug, Default)]
+pub struct DiscoveredCluster {
+    /// The equivalent of a cluster file.
+    pub spec: ClusterSpec,
+    /// What each host needs besides etcd's data, by its label.
+    pub setups: BTreeMap<String, HostSetup>,
+    /// What the user should know before confirming.
+    pub warnings: Vec<String>,
+}
+
+impl DiscoveredCluster {
+    /// The distribution that runs etcd.
+    pub fn platform(&self) -> Option<Platform> {
+        find_platform(&self.setups)
+    }
+
+    /// Corrects a survey for the files that will be installed.
+    pub fn anticipate(&self, survey: &mut ClusterSurvey) {
+        for host in self.spec.resolve_hosts() {
+            if let Some((setup, facts)) =
+                self.setups.get(&host.label).zip(survey.facts.get_mut(&host.label))
+            {
+                setup.anticipate(&host, facts);
+            }
+        }
+    }
+}
+
+impl DiscoveryRequest<'_> {
+    /// Reads the repository and inspects the hosts. It changes nothing.
+    pub async fn discover(&self) -> Result<DiscoveredCluster, DiscoveryError> {
+        let stored = match self.point {
+            Some(point) => Some(StoredFiles::list(&point.access).await?),
+            None => None,
+        };
+        let listing = stored.as_ref().map(|stored| &stored.listing);
+        let known =
+            listing.zip(self.point).and_then(|(listing, point)| list_members(listing, point));
+        let names = self.list_hosts(known.as_ref(), listing);
+        let connections = SshConnections::new()?;
+        let remotes = connections.remote_hosts(&self.ssh, &names);
+        let reports = visit_all(&remotes).await?;
+        let prepare = |(remote, report)| PreparedHost::new(self, stored.as_ref(), remote, report);
+        let mut hosts = try_join_all(remotes.iter().zip(reports).map(prepare)).await?;
+        for (host, remote) in hosts.iter_mut().zip(&remotes) {
+            host.setup.platform = find_installation(host, remote, known.as_ref()).await?;
+        }
+        listing.map_or(Ok(()), |listing| self.check_files(&mut hosts, listing))?;
+        // A cluster reset runs on the first host, and is simplest on one that joins no other.
+        hosts.sort_by_key(|host| {
+            let has_files = host.setup.files_from.is_some();
+            host.setup.platform.as_ref().map(|it| (!has_files && !it.has_data, it.join.is_some()))
+        });
+
+        let is_only_member = known.as_ref().is_some_and(|known| known.members.len() == 1);
+        let (mut spec, mut findings) = self.describe(&hosts, known);
+        for (host, spec) in hosts.iter_mut().zip(&mut spec.hosts) {
+            host.complete(spec, is_only_member && names.len() == 1);
+        }
+        if findings.is_empty() {
+            findings.extend(spec.find_problems().iter().map(ToString::to_string));
+        }
+        if !findings.is_empty() {
+            return Err(DiscoveryError::Incomplete { findings, hosts: names });
+        }
+        let warnings = hosts.iter().flat_map(|host| host.warnings.clone()).collect();
+        let labels = spec.resolve_hosts().into_iter().map(|host| host.label);
+        let setups = labels.zip(hosts.into_iter().map(|host| host.setup)).collect();
+        Ok(DiscoveredCluster { spec, setups, warnings })
+    }
+
+    fn list_hosts(&self, known: Option<&KnownMembers>, listing: Option<&Listing>) -> Vec<String> {
+        if !self.hosts.is_empty() {
+            return self.hosts.clone();
+        }
+        let members = known.map_or(&[][..], |known| &known.members);
+        let host_of = |member: &KnownMember| {
+            let mut urls = member.peer_urls.iter().chain(&member.client_urls);
+            urls.find_map(|url| remote_host_of_url(url)).unwrap_or(THIS_HOST.to_owned())
+        };
+        let mut hosts: Vec<_> = members.iter().map(host_of).collect();
+        hosts.sort();
+        hosts.dedup();
+        // Behind NAT, a host has stored etcd's files, but lacks the address that it advertises.
+        let is_own = |it: &Manifest| {
+            it.has_files_of(&this_host()) && it.include.iter().any(|files| files.paths.len() > 1)
+        };
+        let has_own_files =
+            || listing.into_iter().flat_map(Listing::list_with_files).take(1).any(is_own);
+        match &hosts[..] {
+            [] => vec![THIS_HOST.to_owned()],
+            [only] if !is_this_machine(only) && has_own_files() => vec![THIS_HOST.to_owned()],
+            _ => hosts,
+        }
+    }
+
+    /// If the backups have only other hosts' files, the cluster would start with other keys and
+    /// settings than those of its data.
+    fn check_files(
+        &self,
+        hosts: &mut [PreparedHost],
+        listing: &Listing,
+    ) -> Result<(), DiscoveryError> {
+        let describe = |it: &Manifest| {
+            let address = it.files_address().map(|address| format!(" at {address}"));
+            format!("{}{}", it.files_host().unwrap_or_default(), address.unwrap_or_default())
+        };
+        let stored: Vec<_> =
+            listing.list_host_files().iter().map(|it| describe(&it.manifest)).collect();
+        let is_configured = |host: &PreparedHost| {
+            host.setup.files_from.is_some()
+                || host.report.etcd.is_some()
+                || host.setup.platform.as_ref().is_some_and(|it| it.has_data)
+        };
+        if !stored.is_empty() && !hosts.iter().any(is_configured) {
+            return Err(DiscoveryError::OtherHost { host: hosts[0].report.host.clone(), stored });
+        }
+        for host in hosts.iter_mut().filter(|it| it.setup.files_from.is_none() && !self.from_member)
+        {
+            host.warnings.push(format!(
+                "no backup has the files of {}; it must already have the cluster's settings and keys", host.report.host
+            ));
+        }
+        Ok(())
+    }
+
+    /// Returns the description, and what only a cluster file can settle.
+    fn describe(
+        &self,
+        hosts: &[PreparedHost],
+        known: Option<KnownMembers>,
+    ) -> (ClusterSpec, Vec<String>) {
+        let (cluster, backup, ssh) = (self.cluster.clone(), self.backup.clone(), self.ssh.clone());
+        let servers = hosts.iter().map(|host| describe_server(host, known.as_ref()));
+        if let Some(hosts) = servers.collect() {
+            return (
+                ClusterSpec { cluster, backup, ssh, hosts, ..ClusterSpec::default() },
+                Vec::new(),
+            );
+        }
+        let reports = hosts.iter().map(|host| host.report.clone()).collect();
+        let mut found = describe_cluster(&DiscoverySources {
+            cluster: Some(cluster),
+            backup,
+            ssh,
+            hosts: reports,
+            known,
+        });
+        // The data is built for the oldest version that the hosts will run.
+        found.spec.etcd.version = None;
+        let gets_files = |name: &str| {
+            hosts.iter().any(|it| it.report.host == name && !it.setup.files.is_empty())
+        };
+        found.findings.retain(|finding| match finding {
+            Finding::MemberWithoutHost { .. } | Finding::MemberNotListed { .. } => {
+                self.hosts.is_empty()
+            }
+            Finding::RunningDiffers { host, .. } => !gets_files(host),
+            // etcd ignores `initial-cluster` once it has data.
+            Finding::PeerUrlsDiffer { urls_by_source: urls, .. } => urls
+                .iter()
+                .any(|(source, it)| !source.starts_with("initial-cluster") && *it != urls[0].1),
+            Finding::VersionsDiffer { .. } => false,
+            finding => finding.needs_decision() || finding.is_refusal(),
+        });
+        (found.spec, found.findings.iter().map(ToString::to_string).collect())
+    }
+}
+
+/// The current members: those of the latest backup that is not behind the point's. A later backup
+/// with a lower revision is of an etcd that has lost its data, and perhaps its member list.
+fn list_members(listing: &Listing, point: &RepositoryPoint) -> Option<KnownMembers> {
+    let base = &point.chosen.backup.manifest;
+    let usable =
+        listing.backups.iter().filter(|it| it.unfit_reason().is_none()).map(|it| &it.manifest);
+    let later =
+        usable.filter(|it| it.etcd.revision >= base.etcd.revision && it.is_of_live_cluster());
+    let mut known = KnownMembers::from(later.chain([base]).max_by_key(|it| it.started)?);
+    known.members.retain(|member| !member.name.is_empty());
+    (!known.members.is_empty()).then_some(known)
+}
+
+async fn visit_all(remotes: &[RemoteHost]) -> Result<Vec<HostReport>, DiscoveryError> {
+    let overlay = FileOverlay::default();
+    let reports = join_all(remotes.iter().map(|remote| visit_host(remote, &overlay))).await;
+    let (mut causes, mut reachable) = (Vec::new(), Vec::new());
+    for report in &reports {
+        match report.findings.first() {
+            Some(Finding::Unreachable { why, .. }) => causes.push(why.clone()),
+            _ => reachable.push(report.host.clone()),
+        }
+    }
+    if causes.is_empty() {
+        Ok(reports)
+    } else {
+        Err(DiscoveryError::Unreachable { causes, reachable })
+    }
+}
+
+/// Finds the distribution that runs the host's etcd, or will run it.
+async fn find_installation(
+    host: &PreparedHost,
+    remote: &RemoteHost,
+    known: Option<&KnownMembers>,
+) -> Result<Option<Installation>, DiscoveryError> {
+    let report = &host.report;
+    let runs_etcd = |it: &&Installation| {
+        let ca = it.to_settings().and_then(|settings| settings.certificates?.ca);
+        ca.is_some_and(|ca| host.overlay.0.contains_key(&*ca.to_string_lossy()))
+            || report.findings.iter().any(|finding| finding.platform() == Some(it.platform))
+    };
+    let Some(found) = report.installations.iter().find(runs_etcd) else { return Ok(None) };
+    // The backups may be those of a separate etcd on the same host.
+    let is_member = |etcd: &HostEtcd| {
+        let mut members = known.into_iter().flat_map(|known| &known.members);
+        etcd.data_dir != found.etcd_dir() && members.any(|it| it.name == etcd.config.name())
+    };
+    if is_recoverable(found.platform) && report.all_etcds().any(is_member) {
+        return Ok(None);
+    }
+    if !is_recoverable(found.platform) {
+        return Err(DiscoveryError::Procedure(found.platform));
+    }
+    // A new host has the default datastore until it gets its files.
+    if let Some((finding, advice)) =
+        found.explain_other_datastore().filter(|_| host.setup.files.is_empty())
+    {
+        return Err(DiscoveryError::OtherDatastore { finding, advice });
+    }
+    let program = PathBuf::from(&found.program);
+    if program.is_absolute() && host.lacks_any(remote, [&program]).await? {
+        return Err(DiscoveryError::NotInstalled {
+            host: report.host.clone(),
+            program: found.program.clone(),
+        });
+    }
+    Ok(Some(found.clone()))
+}
+
+/// Describes the host of a distribution.
+fn describe_server(host: &PreparedHost, known: Option<&KnownMembers>) -> Option<HostSpec> {
+    let (report, installation) = (&host.report, host.setup.platform.as_ref()?);
+    let is_own = |name: String| {
+        name == report.host || name.parse().is_ok_and(|it| report.addresses.contains(&it))
+    };
+    let mut members = known.into_iter().flat_map(|known| &known.members);
+    let listed =
+        members.find(|it| it.peer_urls.iter().filter_map(|url| host_of_url(url)).any(is_own));
+    let peer_urls = listed.map(|it| it.peer_urls.clone()).or_else(|| {
+        let mut addresses = report.host.parse().into_iter().chain(report.addresses.iter().copied());
+        let address = addresses.find(|it: &std::net::IpAddr| !it.is_loopback())?;
+        Some(vec![format!("https://{}", SocketAddr::new(address, 2380))])
+    })?;
+    // k3s and RKE2 give their members new names.
+    let listed = listed.filter(|_| !installation.platform.is_rancher());
+    let name = listed.map_or(&report.hostname, |it| &it.name).clone();
+    let loopback = if peer_urls[0].contains('[') && installation.platform.is_rancher() {
+        "[::1]"
+    } else {
+        "127.0.0.1"
+    };
+    let member =
+        Some(MemberSpec { name, peer_urls, client_urls: vec![format!("https://{loopback}:2379")] });
+    Some(HostSpec {
+        host: report.host.clone(),
+        member,
+        etcd: installation.to_settings()?,
+        ..HostSpec::default()
+    })
+}

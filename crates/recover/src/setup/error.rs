@@ -1,0 +1,78 @@
+//! Why a cluster cannot be recovered without a cluster file.
+
+use crate::text::indent_lines;
+use advice::{Advice, Explain, FailureKind, advise};
+use hosts::{platform::Platform, ssh::HostError};
+use repository::{BackupId, RepositoryError};
+use std::io;
+
+/// Why the hosts, their settings or their files were not found. No host has been changed.
+#[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the message of each variant describes it and its fields")]
+pub enum DiscoveryError {
+    #[error("cannot reach every host:{}", indent_lines(causes))]
+    Unreachable { causes: Vec<String>, reachable: Vec<String> },
+    #[error("cannot determine how etcd runs; nothing was changed:{}", indent_lines(findings))]
+    Incomplete { findings: Vec<String>, hosts: Vec<String> },
+    #[error("the cluster runs {}, which has its own restore procedure", .0.name())]
+    Procedure(Platform),
+    #[error("{finding}")]
+    OtherDatastore { finding: String, advice: &'static str },
+    #[error("no backup has the files of {host}; they have those of {}", stored.join(", "))]
+    OtherHost { host: String, stored: Vec<String> },
+    #[error("{program} is not installed on {host}")]
+    NotInstalled { host: String, program: String },
+    #[error("no backup and no host has the server token of the restored point")]
+    NoToken,
+    #[error("{0} needs the password of its etcd user")]
+    NoPassword(String),
+    #[error("cannot read the files of backup {backup}")]
+    Archive { backup: BackupId, source: io::Error },
+    #[error(transparent)]
+    Download(#[from] codec::CodecError),
+    #[error(transparent)]
+    Repository(#[from] RepositoryError),
+    #[error(transparent)]
+    Host(#[from] HostError),
+    #[error("cannot use a temporary file")]
+    Io(#[from] io::Error),
+}
+
+impl Explain for DiscoveryError {
+    fn kind(&self) -> FailureKind {
+        match self {
+            Self::Unreachable { .. } => FailureKind::ClusterUnreachable,
+            Self::Host(error) if error.is_unreachable() => FailureKind::ClusterUnreachable,
+            Self::Download(error) => error.kind(),
+            Self::Repository(error) => error.kind(),
+            Self::OtherDatastore { .. }
+            | Self::Procedure(_)
+            | Self::NoToken
+            | Self::NoPassword(_) => FailureKind::Refused,
+            _ => FailureKind::Failed,
+        }
+    }
+
+    fn advice(&self) -> Advice {
+        match self {
+            Self::Unreachable { .. } => advise!(
+                "check SSH access as root or with sudo; a new host needs the lost one's name and \
+                 address, and its host key in known_hosts"
+            ),
+            Self::Incomplete { .. } => advise!("describe the hosts in a cluster file"),
+            Self::Procedure(_) => advise!("follow the printed procedure; nothing was changed"),
+            Self::OtherDatastore { advice, .. } => advise!("{}").about(*advice),
+            Self::OtherHost { .. } => {
+                advise!("use the name and address of a host on which `lifeboat init` has run")
+            }
+            Self::NotInstalled { .. } => advise!("install the release that the lost host had"),
+            Self::NoToken => advise!("set K3S_TOKEN or RKE2_TOKEN to the token of that time"),
+            Self::NoPassword(_) => advise!("set ETCDCTL_USER to NAME:PASSWORD again"),
+            Self::Archive { .. } => advise!("check the backup with `lifeboat verify`"),
+            Self::Download(error) => error.advice(),
+            Self::Repository(error) => error.advice(),
+            Self::Host(error) => error.advice(),
+            Self::Io(_) => advise!("check the permissions and free disk space"),
+        }
+    }
+}

@@ -1,0 +1,241 @@
+//! Chooses a host's files in the backups, and finds out what installing them changes.
+
+use super::{
+    BackupService, DiscoveryError, DiscoveryRequest, FileChange, HostSetup,
+    archive::{Archive, Content, StoredFiles},
+};
+use hosts::{
+    discover::{FileOverlay, HostReport, visit_host},
+    quote, quote_path,
+    shell::wrap_in_main,
+    spec::{ClientCertificates, HostSpec},
+    ssh::RemoteHost,
+    transfer::sha256_of_bytes,
+};
+use repository::{Manifest, listing::Listing};
+use settings::{ClusterSettings, DEFAULT_FILE, Settings};
+use std::path::{Path, PathBuf};
+
+/// A host as it will be with its files installed.
+pub(super) struct PreparedHost {
+    pub(super) report: HostReport,
+    pub(super) setup: HostSetup,
+    pub(super) warnings: Vec<String>,
+    pub(super) overlay: FileOverlay,
+    /// How the host's backups connect to etcd.
+    connection: Option<ClusterSettings>,
+}
+
+/// Lists the host's backups with files: the last one up to `base`, and then the later ones.
+///
+/// Files contain the host's address, so they go only to a host that has it. Without a recorded
+/// address, the name decides, unless the cluster has no other host.
+fn list_own<'l>(listing: &'l Listing, base: &Manifest, host: &HostReport) -> Vec<&'l Manifest> {
+    let has_name = |it: &Manifest| it.host.as_ref() == Some(&host.hostname);
+    let has_address = |it: &Manifest| it.files_address().map(|it| host.addresses.contains(&it));
+    let is_absolute =
+        |it: &Manifest| it.include.iter().flat_map(|it| &it.paths).all(|it| it.starts_with('/'));
+    let rules: [&dyn Fn(&Manifest) -> bool; 3] = [
+        &|it| it.files_host().is_some() && has_name(it) && has_address(it) != Some(false),
+        &|it| it.files_host().is_some() && has_address(it).unwrap_or(it.etcd.members.len() == 1),
+        &|it| it.files_host().is_none() && has_name(it) && is_absolute(it),
+    ];
+    let mut lists = rules.into_iter().map(|rule| listing.list_nearest_files(base, rule));
+    lists.find(|list| !list.is_empty()).unwrap_or_default()
+}
+
+impl PreparedHost {
+    pub(super) async fn new(
+        request: &DiscoveryRequest<'_>,
+        stored: Option<&StoredFiles<'_>>,
+        remote: &RemoteHost,
+        report: HostReport,
+    ) -> Result<Self, DiscoveryError> {
+        let (setup, overlay) = Default::default();
+        let mut host = Self { report, setup, overlay, warnings: Vec::new(), connection: None };
+        if let Some((stored, point)) = stored.zip(request.point) {
+            let base = &point.chosen.backup.manifest;
+            let own = list_own(&stored.listing, base, &host.report);
+            let of_point = stored.listing.list_nearest_files(base, &|_| true).first().copied();
+            let with_keys = own.iter().find(|it| it.has_keys_of(of_point.unwrap_or(base)));
+            if with_keys.is_none() && !own.is_empty() {
+                host.warnings.push(format!(
+                    "the files of {} lack a Kubernetes encryption key of the restored point; \
+                     afterwards, copy the encryption configuration from another host",
+                    host.report.host
+                ));
+            }
+            host.setup.files_from = with_keys.or(own.first()).map(|it| it.id);
+            host.setup.config_from = own.last().map(|it| it.id);
+            host.plan_files(remote, &stored.fetch_for(&host.setup).await?, request).await?;
+        }
+        host.plan_backups(remote, request).await?;
+        Ok(host)
+    }
+
+    async fn plan_files(
+        &mut self,
+        remote: &RemoteHost,
+        archive: &Archive,
+        request: &DiscoveryRequest<'_>,
+    ) -> Result<(), DiscoveryError> {
+        compare_files(remote, archive, &mut self.setup).await?;
+        self.overlay = archive.to_overlay();
+        if self.setup.files.is_empty() {
+            return Ok(());
+        }
+        let report = visit_host(remote, &self.overlay).await;
+        // A member's data is newer than any backup, and so are the files of the surviving hosts.
+        let peer_urls = |it: &HostReport| it.etcd.as_ref().map(|etcd| etcd.config.peer_urls());
+        let has_survived = match report.installations.is_empty() {
+            true => peer_urls(&report) == peer_urls(&self.report),
+            false => self.report.installations.iter().any(|it| it.has_data),
+        };
+        if request.from_member && has_survived {
+            (self.setup, self.overlay) = Default::default();
+            return Ok(());
+        }
+        self.report = report;
+        if let Some(etcd) = &self.report.etcd {
+            self.setup.etcd_owner.clone_from(&etcd.unit_user);
+            self.setup.etcd_version.clone_from(&etcd.version);
+            self.setup.etcd_files.extend(etcd.files.iter().cloned());
+        }
+        Ok(())
+    }
+
+    /// Reads Lifeboat's config file from the host, or else from its backup.
+    async fn plan_backups(
+        &mut self,
+        remote: &RemoteHost,
+        request: &DiscoveryRequest<'_>,
+    ) -> Result<(), DiscoveryError> {
+        let is_lost = self.setup.files.contains_key(Path::new(DEFAULT_FILE));
+        let text = match self.overlay.0.get(DEFAULT_FILE).filter(|_| is_lost) {
+            Some(text) => text.clone(),
+            None => remote.run_script(&format!("cat {DEFAULT_FILE} 2>/dev/null || true\n")).await?,
+        };
+        let Ok(settings) = Settings::parse(&text) else { return Ok(()) };
+        let name = request.point.map_or(&*request.cluster, |point| point.access.cluster.as_str());
+        let Some(cluster) = settings.clusters.iter().find(|it| it.name.as_str() == name) else {
+            return Ok(());
+        };
+        let mut connection = cluster.clone();
+        if self.lacks_any(remote, &cluster.password_file).await? {
+            match cluster.password_file.clone().filter(|_| request.has_password) {
+                Some(file) => _ = self.setup.files.insert(file, FileChange::Add),
+                None => (connection.user, connection.password_file) = (None, None),
+            }
+        }
+        let lacks_password = connection.user != cluster.user;
+        self.connection = Some(connection);
+        let repository = cluster.recovery_repository().and_then(|name| settings.repository(name));
+        let Some(repository) = repository else { return Ok(()) };
+        let needs_key = self.lacks_any(remote, &repository.identities).await?;
+        let needs_credentials =
+            self.lacks_any(remote, repository.credential_files.values()).await?;
+        self.setup.backups = Some(BackupService {
+            cluster: name.to_owned(),
+            needs_init: is_lost || needs_key || needs_credentials,
+            needs_key,
+            lacks_password,
+            directory: repository.url.starts_with('/').then(|| repository.url.clone().into()),
+        });
+        Ok(())
+    }
+
+    /// Whether one of the files is neither on the host nor about to be installed.
+    pub(super) async fn lacks_any(
+        &self,
+        remote: &RemoteHost,
+        files: impl IntoIterator<Item = &PathBuf>,
+    ) -> Result<bool, DiscoveryError> {
+        let files = files.into_iter().filter(|file| !self.setup.files.contains_key(*file));
+        let script: String =
+            files.map(|file| format!("[ -e {} ] || echo missing\n", quote_path(file))).collect();
+        Ok(!script.is_empty() && remote.run_script(&script).await?.contains("missing"))
+    }
+
+    /// Prefers the connection settings of the host's backups, which are known to work.
+    pub(super) fn complete(&mut self, spec: &mut HostSpec, is_only_member: bool) {
+        let stored = |file: &Path| self.overlay.0.get(file.to_str()?);
+        if let Some(ClusterSettings { tls, user, password_file, endpoints, .. }) =
+            self.connection.take()
+        {
+            (spec.etcd.user, spec.etcd.password_file) =
+                (user.filter(|_| password_file.is_some()), password_file);
+            if [&tls.ca, &tls.cert, &tls.key]
+                .into_iter()
+                .flatten()
+                .all(|file| stored(file).is_some())
+                && tls.server_name.is_none()
+                && !tls.insecure_skip_verify
+            {
+                if tls.ca.is_some() {
+                    spec.etcd.certificates =
+                        Some(ClientCertificates { ca: tls.ca, cert: tls.cert, key: tls.key });
+                }
+                // Behind NAT, a host may not reach the address that it advertises.
+                if let Some(member) = spec.member.as_mut().filter(|_| is_only_member) {
+                    let is_new =
+                        |url: &String| url.starts_with("http") && !member.client_urls.contains(url);
+                    let new: Vec<_> = endpoints.into_iter().filter(is_new).collect();
+                    member.client_urls.extend(new);
+                }
+            }
+        }
+        let etcd = self.report.etcd.as_ref();
+        let client =
+            spec.etcd.certificates.as_ref().or(etcd.and_then(|it| it.certificates.as_ref()));
+        let files = [
+            client.and_then(|it| it.cert.clone()),
+            etcd.and_then(|it| it.server_certificate.clone()),
+        ];
+        self.setup.expiry.extend(files.into_iter().flatten().filter_map(|file| {
+            let (_, pem) = x509_parser::pem::parse_x509_pem(stored(&file)?.as_bytes()).ok()?;
+            Some((file, pem.parse_x509().ok()?.validity().not_after.timestamp()))
+        }));
+    }
+}
+
+/// Records which of the archive's entries the host lacks, and which differ.
+pub(super) async fn compare_files(
+    remote: &RemoteHost,
+    archive: &Archive,
+    setup: &mut HostSetup,
+) -> Result<(), DiscoveryError> {
+    let mut script = include_str!("compare.sh").to_owned();
+    for (path, entry) in &archive.0 {
+        let path = quote_path(path);
+        script += &match &entry.content {
+            Content::Directory => format!("directory {path}\n"),
+            Content::Link(target) => format!("link {path} {}\n", quote(target)),
+            Content::File(bytes) => {
+                let keys =
+                    str::from_utf8(bytes).ok().filter(|it| it.contains("EncryptionConfiguration"));
+                format!(
+                    "file {path} {} {}\n",
+                    sha256_of_bytes(bytes),
+                    keys.map(quote).unwrap_or_default()
+                )
+            }
+        };
+    }
+    let answer = remote.run_script(&wrap_in_main(&script)).await?;
+    if answer.lines().count() < archive.0.len() {
+        return Err(remote.unexpected_answer(&answer).into());
+    }
+    // From the end, because a login script may have printed something first.
+    for (path, word) in archive.0.keys().cloned().rev().zip(answer.lines().rev()) {
+        match word {
+            "directory" => _ = setup.files.insert(path, FileChange::Directory),
+            "add" => _ = setup.files.insert(path, FileChange::Add),
+            // An earlier config file could name a key or a store that is no longer in use.
+            "replace" if path.starts_with("/etc/lifeboat") => {}
+            "replace" => _ = setup.files.insert(path, FileChange::Replace),
+            "keep" => setup.kept.push(path),
+            _ => {}
+        }
+    }
+    Ok(())
+}

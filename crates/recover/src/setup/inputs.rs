@@ -1,0 +1,176 @@
+//! The secret parts of steps: file contents, the server token, and credentials.
+//!
+//! They are shell code that precedes a step's commands on standard input, so they are in no plan,
+//! journal or process list.
+
+use super::{
+    DiscoveryError, HostSetup,
+    archive::{Archive, Content, Entry, StoredFiles},
+};
+use crate::{
+    build::DB,
+    run::{RecoveryRun, RunError},
+    steps::{RESUME_BACKUPS, RunStep, STAGE_FILES, list_steps},
+};
+use backup::import::BootstrapKeys;
+use base64::{Engine, prelude::BASE64_STANDARD};
+use history::HistoryAccess;
+use hosts::{quote, quote_path};
+use std::{collections::BTreeMap, fs::File, io};
+
+/// What the user has supplied that a new host may need. It has no `Debug`.
+#[derive(Default)]
+pub struct HostSecrets {
+    /// The text of the private key.
+    pub identity: Option<String>,
+    /// The variables that locate and open the store.
+    pub variables: BTreeMap<String, String>,
+    /// The password of etcd's user.
+    pub password: Option<String>,
+    /// A server token of k3s or RKE2.
+    pub token: Option<String>,
+}
+
+/// Shell code by step and host number.
+#[derive(Default)]
+pub struct StepInputs(BTreeMap<(&'static str, usize), String>);
+
+impl StepInputs {
+    pub(crate) fn add_to(&self, step: &RunStep) -> RunStep {
+        let mut complete = step.clone();
+        for part in &mut complete.hosts {
+            let input = self.0.iter().find(|((id, host), _)| *id == step.id && *host == part.host);
+            part.run.insert_str(0, input.map_or("", |(_, code)| code));
+        }
+        complete
+    }
+}
+
+impl RecoveryRun<'_> {
+    /// Whether [`load_inputs`](Self::load_inputs) must still read the hosts' files.
+    pub fn needs_files(&self) -> Result<bool, RunError> {
+        let step = list_steps(self.plan).into_iter().find(|step| step.id == STAGE_FILES);
+        step.map_or(Ok(false), |step| Ok(!self.was_step_done(&step)?))
+    }
+
+    /// Loads the inputs of the remaining steps. The data must have been built.
+    pub async fn load_inputs(
+        &self,
+        access: Option<&HistoryAccess>,
+        secrets: &HostSecrets,
+    ) -> Result<StepInputs, DiscoveryError> {
+        let (mut inputs, needs_files) = (StepInputs::default(), self.needs_files().unwrap_or(true));
+        let stored = match access.filter(|_| needs_files) {
+            Some(access) => Some(StoredFiles::list(access).await?),
+            None => None,
+        };
+        let token = match needs_files && self.plan.is_rancher() && !self.plan.files_only {
+            true => stage_secret("token", &self.find_token(stored.as_ref(), secrets).await?),
+            false => String::new(),
+        };
+        for (number, host) in self.fleet.hosts().iter().enumerate() {
+            let Some(setup) = self.plan.setup_of(host) else { continue };
+            if let Some(service) = setup.backups.as_ref().filter(|it| it.needs_init) {
+                let key = secrets.identity.as_deref().filter(|_| service.needs_key);
+                let mut code = format!("key={}\n", quote(key.unwrap_or_default()));
+                code.extend(
+                    secrets
+                        .variables
+                        .iter()
+                        .map(|(name, it)| format!("export {name}={}\n", quote(it))),
+                );
+                inputs.0.insert((RESUME_BACKUPS, number), code);
+            }
+            if needs_files {
+                let archive = match &stored {
+                    Some(stored) => stored.fetch_for(setup).await?,
+                    None => Archive::default(),
+                };
+                let mut code = stage_archive(setup, &archive) + &token;
+                let is_supplied = |path| {
+                    host.password_file.as_ref() == Some(path) && !archive.0.contains_key(path)
+                };
+                if let Some(position) = setup.files.keys().position(is_supplied) {
+                    let password = secrets
+                        .password
+                        .as_ref()
+                        .ok_or_else(|| DiscoveryError::NoPassword(host.label.clone()))?;
+                    code += &stage_secret(&position.to_string(), password);
+                }
+                inputs.0.insert((STAGE_FILES, number), format!("stage_all() {{\n{code}:\n}}\n"));
+            }
+        }
+        Ok(inputs)
+    }
+
+    /// Finds the token that decrypts the restored data: the user's, a backup's or a host's.
+    async fn find_token(
+        &self,
+        stored: Option<&StoredFiles<'_>>,
+        secrets: &HostSecrets,
+    ) -> Result<String, DiscoveryError> {
+        let mapped = bolt::Mapped::open(&File::open(self.journal.build_dir().join(DB))?)?;
+        let keys =
+            BootstrapKeys::read_database(&bolt::Db::open(&mapped).map_err(io::Error::other)?);
+        let fits = |token: &String| !token.trim().is_empty() && keys.match_token(token.as_bytes());
+        if let Some(token) = secrets.token.clone().filter(fits) {
+            return Ok(token);
+        }
+        let planned = self.plan.setups.values().filter_map(|setup| setup.files_from);
+        if let Some(stored) = stored {
+            for backup in planned.chain(stored.listing.list_with_files().iter().map(|it| it.id)) {
+                // Another backup may need another key.
+                let files = stored.fetch(backup).await.unwrap_or_default().to_overlay().0;
+                let tokens = files.into_iter().filter(|(path, _)| path.ends_with("/server/token"));
+                if let Some(token) = tokens.map(|(_, token)| token).find(fits) {
+                    return Ok(token);
+                }
+            }
+        }
+        for (host, remote) in self.fleet.present_hosts() {
+            let Some(server) = self.plan.setup_of(host).and_then(|it| it.platform.as_ref()) else {
+                continue;
+            };
+            let read =
+                format!("cat {}/server/token 2>/dev/null || true\n", quote_path(&server.dir));
+            if let Some(token) =
+                remote.run_script(&read).await?.lines().map(str::to_owned).find(fits)
+            {
+                return Ok(token);
+            }
+        }
+        Err(DiscoveryError::NoToken)
+    }
+}
+
+/// Calls of `stage` in `files.sh`. Each file is named after its position in the plan.
+pub(super) fn stage_archive(setup: &HostSetup, archive: &Archive) -> String {
+    let all = archive.follow_links();
+    let of_etcd: Vec<_> = setup.etcd_files.iter().filter_map(|file| all.get(file)).collect();
+    let (user, group) = setup.etcd_owner.as_ref().and_then(|it| it.split_once(':')).unzip();
+    let name_of = |entry: &Entry, id: fn(&Entry) -> u64, name: Option<&str>| {
+        let is_etcd = id(entry) != 0 && of_etcd.iter().any(|it| id(it) == id(entry));
+        name.filter(|_| is_etcd).map_or(id(entry).to_string(), str::to_owned)
+    };
+    let mut code = String::new();
+    for (number, path) in setup.files.keys().enumerate() {
+        let Some(entry) = archive.0.get(path) else { continue };
+        let owner = quote(&format!(
+            "{}:{}",
+            name_of(entry, |it| it.uid, user),
+            name_of(entry, |it| it.gid, group)
+        ));
+        let content = match &entry.content {
+            Content::Directory => "directory".to_owned(),
+            Content::Link(target) => format!("link {}", quote(target)),
+            Content::File(bytes) => format!("file '{}'", BASE64_STANDARD.encode(bytes)),
+        };
+        code += &format!("stage {number} {owner} {:o} {content}\n", entry.mode);
+    }
+    code
+}
+
+fn stage_secret(name: &str, secret: &str) -> String {
+    let line = format!("{}\n", secret.trim_end_matches('\n'));
+    format!("stage {name} 0:0 600 file {}\n", BASE64_STANDARD.encode(line))
+}

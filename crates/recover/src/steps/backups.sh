@@ -1,0 +1,67 @@
+# shellcheck shell=sh disable=SC2154
+# Pauses and resumes a host's backups. The caller sets `run_dir`, `agent`, `cluster`, `directory`,
+# `needs_init` and `lacks_password`. For a new host, it also sets `key` and the store's variables.
+
+is_running() { systemctl is-active lifeboat 2>/dev/null | grep -q ^activ; }
+is_enabled() { [ "$(systemctl is-enabled lifeboat 2>/dev/null)" = enabled ]; }
+
+# A running service would store whatever etcd and the files hold halfway through the recovery.
+pause_backups() {
+  ! is_enabled || touch "$run_dir/backups-were-enabled"
+  is_running || return 0
+  touch "$run_dir/backups-were-running"
+  systemctl stop lifeboat
+}
+
+undo_pause() { [ ! -e "$run_dir/backups-were-running" ] || systemctl start lifeboat 9>&- || true; }
+
+# The service keeps the binary that runs `init`, so an installed one is preferred.
+run_lifeboat() { timeout 600 "$(command -v lifeboat || echo "$agent")" "$@" --cluster "$cluster"; }
+
+set_up() {
+  if [ -n "$directory" ] && [ ! -e "$directory/lifeboat.json" ]; then
+    echo "error: the repository $directory is not on this host; mount it"
+    return 1
+  fi
+  if [ -n "${key-}" ] && [ ! -e /etc/lifeboat/key.txt ]; then
+    printf %s "$key" >/etc/lifeboat/.key.part && mv /etc/lifeboat/.key.part /etc/lifeboat/key.txt
+  fi
+  if [ "$lacks_password" = true ]; then
+    echo "error: this host lacks etcd's password; pass --user to \`lifeboat init\`"
+    return 1
+  fi
+  (umask 022 && run_lifeboat init --yes >/dev/null)
+}
+
+restart() {
+  run_lifeboat backup --quiet --wait 5m
+  result=$?
+  if is_enabled || [ -e "$run_dir/backups-were-running" ]; then systemctl start lifeboat || return; fi
+  return $result
+}
+
+# History takes a moment to start.
+wait_for_protection() {
+  for _ in $(seq 30); do
+    if ! is_running || run_lifeboat status >/dev/null 2>&1; then break; fi
+    sleep 1
+  done
+  run_lifeboat status
+}
+
+# etcd is recovered by now, so a failure is reported, but does not keep the run from finishing.
+resume_backups() {
+  log=$run_dir/backups.log
+  if [ "$needs_init" = true ]; then start=set_up; else start=restart; fi
+  if $start >"$log" 2>&1 9>&- && wait_for_protection >"$log" 2>&1; then
+    touch "$run_dir/protected"
+  else
+    echo "NOT PROTECTED; fix the cause, then run \`lifeboat init\` there with the store's credentials:" >>"$run_dir/notes"
+    tail -n 8 "$log" | sed '/^$/d; s/^/  /' >>"$run_dir/notes"
+  fi
+}
+
+undo_resume() {
+  ! is_running || systemctl stop lifeboat
+  if is_enabled && [ ! -e "$run_dir/backups-were-enabled" ]; then systemctl disable lifeboat; fi
+}

@@ -1,0 +1,85 @@
+//! The steps that install a host's certificates and configuration.
+
+use super::{HostCommands, STAGE_FILES, StepBuilder};
+use crate::setup::{FileChange, HostSetup};
+use hosts::{quote, quote_path, spec::Service};
+use std::path::Path;
+
+impl StepBuilder<'_> {
+    /// Defines the functions of `files.sh`.
+    pub(super) fn file_functions(&self) -> String {
+        format!("files={}\n{}", quote_path(&self.plan.old_files_dir()), include_str!("files.sh"))
+    }
+
+    fn setup_with_files(&self) -> Option<&HostSetup> {
+        self.plan.setup_of(self.host).filter(|setup| !setup.files.is_empty())
+    }
+
+    fn stopped_services(&self) -> impl Iterator<Item = &Service> {
+        self.clients_to_stop().map(|client| &client.service).chain([&self.host.service])
+    }
+
+    /// `stage_all` is an input of the step. It also writes the token of k3s and RKE2.
+    pub(super) fn stage_files(&self) -> Option<HostCommands> {
+        let run = "begin_staging\nstage_all\nflush -f \"$files\"";
+        let undo = "rm -rf \"$files/.new\"\nrmdir \"$files\" 2>/dev/null || true";
+        let is_needed = self.setup_with_files().is_some() || self.plan.is_rancher();
+        is_needed.then(|| self.run_once(STAGE_FILES, &self.file_functions(), run, undo))
+    }
+
+    pub(super) fn install_files(&self) -> Option<HostCommands> {
+        let (mut run, mut undo) = (Vec::new(), vec!["reload_units".to_owned()]);
+        for (number, (path, change)) in self.setup_with_files()?.files.iter().enumerate() {
+            let (name, target) = (quote_path(path), self.locate_while_stopped(path));
+            if *change == FileChange::Directory {
+                run.push(format!("install_directory {number} {name}"));
+                undo.push(format!("rmdir {name} 2>/dev/null || true"));
+            } else {
+                run.push(format!("install_file {number} {target} {name}"));
+                undo.push(format!("put_back {target} {name}"));
+            }
+        }
+        run.push("reload_units".to_owned());
+        for service in self.host.clients.iter().map(|it| &it.service).chain([&self.host.service]) {
+            if let Service::Systemd(unit) = service {
+                run.push(format!("enable_unit {}", quote(unit)));
+                undo.push(format!("disable_unit {}", quote(unit)));
+            }
+        }
+        undo.reverse();
+        Some(self.run_once(
+            "install-files",
+            &self.file_functions(),
+            &run.join("\n"),
+            &undo.join("\n"),
+        ))
+    }
+
+    /// The manifest of a stopped pod is in the run's directory, until the pod's own start step.
+    fn locate_while_stopped(&self, path: &Path) -> String {
+        let pod = self.stopped_services().find(|it| **it == Service::StaticPod(path.to_owned()));
+        pod.map_or_else(|| quote_path(path), |pod| self.shell(pod).kept_manifest_path())
+    }
+
+    /// Leaves the services stopped, but where the discovery of a later run finds them.
+    pub(super) fn release_services(&self) -> HostCommands {
+        let (mut run, mut undo) = (Vec::new(), Vec::new());
+        for service in self.stopped_services() {
+            let shell = self.shell(service);
+            run.push(match service {
+                Service::StaticPod(manifest) => {
+                    format!(
+                        "systemctl stop kubelet\nmove {} {}",
+                        shell.kept_manifest_path(),
+                        quote_path(manifest)
+                    )
+                }
+                _ => shell.allow_start(),
+            });
+            undo.push(shell.stop());
+        }
+        // A resumed run has stopped the services again, so this step always runs.
+        let run = format!("{}{}\nreleased=yes", self.file_functions(), run.join("\n"));
+        self.new_commands("[ \"${released-}\" = yes ]".to_owned(), run, undo.join("\n"))
+    }
+}
