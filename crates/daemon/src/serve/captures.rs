@@ -68,9 +68,7 @@ impl CaptureSettings {
 
 /// Covers the identities and the store's CA.
 fn digest_files(repository: &RepositorySettings) -> u64 {
-    let query = repository.url.split_once('?').map_or("", |(_, query)| query);
-    let in_url = url::form_urlencoded::parse(query.as_bytes()).find(|(name, _)| name == "ca");
-    let ca = in_url.map(|(_, file)| file.into_owned()).or(repository.options.get("ca").cloned());
+    let ca = settings::split_store_url(&repository.url, &repository.options).1.remove("ca");
     let mut digest = DefaultHasher::new();
     for file in repository.identities.iter().chain(&ca.map(PathBuf::from)) {
         std::fs::read(file).ok().hash(&mut digest);
