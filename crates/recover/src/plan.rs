@@ -121,6 +121,10 @@ pub struct ChosenBackup {
     /// Whether the repository lacks the requested point, and this is the nearest one before it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_before_point: bool,
+    /// Whether the recovered hosts have stored these backups. An emptied etcd there is then this
+    /// cluster, even if an earlier recovery has given the backup other member IDs.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_of_these_hosts: bool,
     /// The number of keys as text, with the last good point if most keys were lost.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub keys: Option<String>,

@@ -77,7 +77,7 @@ pub fn render_summary(plan: &RecoveryPlan, now: Timestamp) -> String {
         return replace::render_replacement_summary(plan, replace);
     }
     if plan.files_only {
-        let (cluster, files) = (&plan.spec.cluster, describe_setups(&plan.setups));
+        let (cluster, files) = (&plan.spec.cluster, describe_setups(&plan.setups, false));
         return format!("Files of cluster {cluster} for this host, run {}\n\n{files}", plan.run);
     }
     let backup = &plan.backup;
@@ -167,7 +167,7 @@ pub fn render_summary(plan: &RecoveryPlan, now: Timestamp) -> String {
         };
         line(&host.label, what);
     }
-    text += &describe_setups(&plan.setups);
+    text += &describe_setups(&plan.setups, true);
     text += &render_comparison(plan, now);
     text
 }

@@ -13,7 +13,7 @@ use hosts::{
 use repository::BackupId;
 use serde::{Deserialize, Serialize};
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     path::{Path, PathBuf},
 };
 
@@ -27,6 +27,14 @@ pub use cluster::{DiscoveredCluster, DiscoveryRequest};
 pub use error::DiscoveryError;
 pub use inputs::{HostSecrets, StepInputs};
 
+/// The users that `k0s install` creates, each with a file in `pki` that it owns.
+pub(crate) const K0S_USERS: [(&str, &str); 4] = [
+    ("etcd", "etcd/server.key"),
+    ("kube-apiserver", "server.key"),
+    ("konnectivity-server", "konnectivity.key"),
+    ("kube-scheduler", "scheduler.key"),
+];
+
 /// What a run does on one host besides restoring etcd's data.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "kebab-case")]
@@ -39,10 +47,9 @@ pub struct HostSetup {
     pub(crate) files: BTreeMap<PathBuf, FileChange>,
     /// Encryption configurations that stay, because they only add to the backup's.
     pub(crate) kept: Vec<PathBuf>,
-    /// `USER:GROUP` of etcd's unit. A new host may have other IDs for them.
-    pub(crate) etcd_owner: Option<String>,
-    /// etcd's certificates and settings, whose owners in the backup show the earlier IDs.
-    pub(crate) etcd_files: BTreeSet<PathBuf>,
+    /// Files with a known `USER:GROUP`. Backups have owners as numbers, which a new host may use
+    /// for others, so these show what the numbers stand for.
+    pub(crate) owners: BTreeMap<PathBuf, String>,
     /// The version of etcd once the files are installed.
     pub(crate) etcd_version: Option<String>,
     /// When each of the installed certificates expires, in seconds since 1970.
@@ -174,6 +181,12 @@ impl RecoveryPlan {
             problems
                 .push("no backup has its files: use the name and address of the lost host".into());
         }
+        if let Some(platform) = self.platform().filter(|_| self.files_only) {
+            problems.push(format!(
+                "`files` does not support {}: omit it to recover the cluster",
+                platform.name()
+            ));
+        }
         let is_pod = matches!(host.service, Service::StaticPod(_));
         let mut clients = host.clients.iter().zip(&facts.clients);
         let lacks_kubelet =
@@ -191,13 +204,16 @@ fn find_platform(setups: &BTreeMap<String, HostSetup>) -> Option<Platform> {
 }
 
 /// Describes the hosts' files, backups and distribution, as lines of a plan's summary.
-pub fn describe_setups(setups: &BTreeMap<String, HostSetup>) -> String {
+pub fn describe_setups(setups: &BTreeMap<String, HostSetup>, with_backups: bool) -> String {
     let mut lines = Vec::new();
     for (label, setup) in setups {
         lines.extend(setup.describe_files().iter().map(|it| ("files", format!("{label}: {it}"))));
     }
     for (label, setup) in setups {
-        let Some(service) = setup.backups.as_ref().filter(|it| it.needs_init) else { continue };
+        let Some(service) = setup.backups.as_ref().filter(|it| it.needs_init && with_backups)
+        else {
+            continue;
+        };
         let key = if service.needs_key { " and private key" } else { "" };
         lines.push((
             "backups",

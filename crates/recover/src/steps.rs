@@ -159,11 +159,9 @@ pub fn list_steps(plan: &RecoveryPlan) -> Vec<RunStep> {
     );
     let resume = where_needed(RESUME_BACKUPS, "Resume the backups", &|it| it.resume_backups());
     if plan.files_only {
-        steps.push(script_step(
-            "release",
-            "Leave etcd stopped",
-            members().map(StepBuilder::release_services),
-        ));
+        steps.push(where_needed("release", "Keep the kubelet stopped", &|it| {
+            it.release_manifests()
+        }));
     } else if plan.is_rancher() {
         steps.extend(distribution::list_rancher_steps(&builders));
         steps.extend([verify, resume]);

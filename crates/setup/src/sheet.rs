@@ -96,7 +96,7 @@ pub(crate) fn render(
 {usage}
 #
 # If etcd has restarted with no data, first run `systemctl stop lifeboat` on every host. The latest
-# point may then be empty too: check its time and keys with --dry-run, and pass an earlier --at.
+# point may then be empty too: pass --at with a time before the loss.
 
 lifeboat recover run --sheet --backup {url} --cluster {}{identity}{platform} \"$@\"
 ",

@@ -54,7 +54,7 @@ pub(super) fn diagnose(seen: &Observations, findings: &mut Vec<Finding>) {
             Fault::DataLost(finding) => {
                 let alone = "if it is the only member, restore a backup instead (docs/runbook.md)";
                 let is_size_unknown = voters.is_none() && seen.has_quorum() != Some(true);
-                let alone = is_size_unknown.then(|| Step::manual(alone));
+                let alone = is_size_unknown.then(|| Step { text: alone.to_owned(), ..seen.restore_cluster() });
                 finding.cure(seen.replace_member(member)).cure(alone)
             }
         });

@@ -15,7 +15,7 @@ use hosts::{
         describe_cluster, host_of_platform_member, host_of_url, visit_hosts,
     },
     platform::Platform,
-    spec::{ClusterName, SshSettings},
+    spec::{ClusterName, ClusterSpec, SshSettings},
     ssh::is_this_machine,
 };
 use std::{
@@ -83,7 +83,17 @@ impl DiscoverArgs {
             return Ok(());
         }
         if file.exists() {
-            return Err(refuse_existing_file(file));
+            // `replace` is confirmed and resumed by repeating its command.
+            let is_same = |spec: ClusterSpec| {
+                Some(&spec.cluster) == self.cluster.as_ref()
+                    && spec.hosts.iter().map(|it| &it.host).eq(&self.discover)
+            };
+            let is_resolved =
+                |text: String| !text.contains("# not found") && !text.contains("# CONTRADICTION");
+            let is_repeated = backup.is_none()
+                && ClusterSpec::load(file).is_ok_and(is_same)
+                && std::fs::read_to_string(file).is_ok_and(is_resolved);
+            return if is_repeated { Ok(()) } else { Err(refuse_existing_file(file)) };
         }
         let known = self.read_known_members(context, backup, self.from_backup)?;
         let hosts = self.list_hosts(known.as_ref(), |it| host_of_url(it.peer_urls.first()?));

@@ -201,7 +201,7 @@ impl RunArgs {
         let chosen = self.backup.choose_source(&spec, &mut survey, source.as_ref())?;
         // Files that differ may show that the serving cluster is a new one.
         self.refuse_cluster_in_use(&survey.answers, &chosen.backup)
-            .inspect_err(|_| stderr_text!("{}", describe_setups(&found.setups)))?;
+            .inspect_err(|_| stderr_text!("{}", describe_setups(&found.setups, false)))?;
         let mut plan = self.backup.plan_restore(spec, survey, chosen, agent)?;
         (plan.setups, plan.files_only) = (found.setups, files_only);
         plan.by = Some(runs.current_holder()?);
@@ -267,10 +267,12 @@ impl RunArgs {
                 let discard = "to discard all writes since the backup, pass --allow-healthy";
                 cure.unwrap_or_default() + discard
             }
-            ClusterInUse::Doubtful { .. } => "this may be the backup's cluster, reinitialised, \
-                or a different cluster that is in use; to replace it with the backup, pass \
-                --allow-healthy"
-                .to_owned(),
+            // By the next attempt, `latest` may be a backup of the emptied cluster.
+            ClusterInUse::Doubtful { .. } => format!(
+                "this may be the backup's cluster, reinitialised, or a different cluster that is in \
+                 use; to replace it with the backup, pass --allow-healthy{}",
+                backup.to_fixed_point().map(|point| format!(" --at {point}")).unwrap_or_default()
+            ),
             _ => format!("{DENIED}; to continue anyway, pass --allow-healthy"),
         };
         Err(Failure { exit: Exit::Refused, error: error.into(), help: Some(help) })
@@ -366,7 +368,10 @@ fn print_report(
     if plan.files_only {
         let old = list_old_data(plan);
         return output::print_result(&format!(
-            "{cluster}: the files are installed; leave etcd stopped until it has its data\n{old}"
+            "{cluster}: the files are installed, and etcd cannot start until it is recovered\n{old}\
+             Run the sheet without `files`: it recovers the cluster, or prints the command that \
+             replaces this member.\n\
+             After a replacement, resume the backups: lifeboat init --identity key.txt\n"
         ));
     }
     let members = match verified.answers.len() {
@@ -390,7 +395,7 @@ fn print_report(
     }
     if verified.is_protected.is_none() && !plan.setups.is_empty() {
         stderr_line!(
-            "note: no host is set up to back up {cluster}; take a backup, or run `lifeboat init`"
+            "note: no host is set up to back up {cluster} automatically; see `lifeboat init --help`"
         );
     }
     stderr_line!(

@@ -58,7 +58,7 @@ impl Target {
             return Ok((DiscoveredCluster { spec, ..DiscoveredCluster::default() }, source));
         }
         let named = ClusterSpec { cluster: self.name.clone(), ..ClusterSpec::default() };
-        let source = backup.find_backup_if_needed(context, &named)?;
+        let mut source = backup.find_backup_if_needed(context, &named)?;
         let request = DiscoveryRequest {
             cluster: self.name.clone(),
             // A URL that was rejected may contain credentials.
@@ -78,6 +78,9 @@ impl Target {
             stderr_line!("warning: {warning}");
         }
         backup.rescue.resolve_member(&found.spec)?;
+        if let Some(source) = &mut source {
+            source.chosen.is_of_these_hosts = found.has_stored_backups();
+        }
         cluster.discovered.get_or_init(|| found.clone());
         Ok((found, source))
     }

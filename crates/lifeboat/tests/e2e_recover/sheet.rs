@@ -109,13 +109,6 @@ fn recover_each_disaster(count: u8, style: UnitStyle) {
     let first = &site.hosts[0];
     site.recover("").code_is(5).stderr_has(&["the cluster is healthy"]);
 
-    // A member that starts empty next to others with data would rejoin them.
-    site.on_all("systemctl stop lifeboat etcd && rm -r /var/lib/etcd/m?/member");
-    site.on_all("systemctl start --no-block etcd");
-    cluster.wait_until_healthy();
-    site.recover_to_protected("");
-    assert_eq!(read_key(&cluster), "first");
-
     first.ssh("lifeboat backup && lifeboat keep latest --as before-upgrade");
     let [old, new] = [Etcd::V3_6, Etcd::V3_7].map(Etcd::folder_on_host);
     site.on_all(&format!(
@@ -131,6 +124,14 @@ fn recover_each_disaster(count: u8, style: UnitStyle) {
     cluster.client().put("key", "only in history");
     first.ssh("lifeboat history mark stored --wait 2m");
     site.on_all("systemctl stop etcd && shred -n 1 -s 64K /var/lib/etcd/m?/member/snap/db");
+    site.recover_to_protected("");
+    assert_eq!(read_key(&cluster), "only in history");
+
+    // The emptied etcd has other member IDs than the recovered one, and clients write to it.
+    site.on_all("systemctl stop lifeboat etcd && rm -r /var/lib/etcd/m?/member");
+    site.on_all("systemctl start --no-block etcd");
+    cluster.wait_until_healthy();
+    cluster.client().put("key", "emptied");
     site.recover_to_protected("");
     assert_eq!(read_key(&cluster), "only in history");
 
@@ -179,6 +180,7 @@ fn sheet_replaces_the_files_of_a_reinstalled_host() {
     site.recover("files")
         .ok()
         .stderr_has(&["replaces /etc/etcd/pki/ca.pem", "keeps /etc/etcd/pki/keys.yaml"]);
+    host.ssh("systemctl start etcd");
     assert!(!host.is_active("etcd"));
     host.ssh("cd /var/backups/lifeboat-*/etc/etcd/pki && grep another ca.pem && ls more/other");
     host.ssh("cd /etc/etcd/pki && grep newer keys.yaml && test -L more && grep linked more/*");
@@ -221,6 +223,7 @@ fn local_run_survives_a_kill_in_each_step() {
     host.ssh("lifeboat keep latest --as first");
     for step in sample_or_exhaustive("stage-files install-files", all).split(' ') {
         for resumes in [false, true] {
+            println!("{step}, resumed: {resumes}");
             host.ssh(&format!(
                 "export LIFEBOAT_STATE_DIR=/srv/{step}-{resumes}; {recover} & \
                  until grep -qs '\"{step}\"' $LIFEBOAT_STATE_DIR/recover/*/journal*; do kill -0 $! || exit; done; \
@@ -237,4 +240,22 @@ fn local_run_survives_a_kill_in_each_step() {
             assert!(host.is_active("lifeboat"), "{step}");
         }
     }
+}
+
+#[test]
+fn sheet_on_a_renamed_host_takes_no_backups() {
+    let hosts = Hosts::start(1);
+    let cluster = EtcdOnHosts::builder(Etcd::V3_6).start(&hosts);
+    cluster.client().put("key", "first");
+    let site = Site::protect(hosts, "");
+    let host = &site.hosts[0];
+    // An included file among etcd's data must not be installed in the way of the new data.
+    host.ssh("file=/var/lib/etcd/m1/member/note; touch $file && systemctl stop lifeboat && \
+         sed -i \"s|^    include:|&\\n      - $file|\" /etc/lifeboat/lifeboat.yaml && lifeboat backup");
+    site.replace_hosts();
+    // With HOME as `sudo -E` leaves it.
+    let run = site.run_on(host, "hostname rehearsal && HOME=~ops sh sheet").ok();
+    assert!(!run.stderr_has(&["it will take no backups"]).stdout.contains("Protected"));
+    assert_eq!(read_key(&cluster), "first");
+    host.ssh("test ! -e /etc/lifeboat/key.txt && lifeboat recover commit");
 }

@@ -27,6 +27,7 @@ struct ComparedData {
     /// The id of the member that serves these data, if one does.
     member_id: Option<MemberId>,
     contents: DataLineage,
+    is_of_these_hosts: bool,
 }
 
 impl AgentAnswer {
@@ -90,7 +91,9 @@ impl AgentAnswer {
 
     /// Whether nothing is lost if the other data replace these: they are empty, or both belong to the same cluster.
     fn is_empty_or_same_cluster(&self, other: &ComparedData) -> bool {
-        self.revision <= Revision::FIRST || !self.member_ids().is_disjoint(&other.contents.members)
+        other.is_of_these_hosts
+            || self.revision <= Revision::FIRST
+            || !self.member_ids().is_disjoint(&other.contents.members)
     }
 
     fn describe_new_cluster(&self, other: &ComparedData) -> String {
@@ -123,12 +126,17 @@ impl AgentAnswer {
             None => return None,
         };
         let member_id = Some(self.member_id).filter(|_| self.healthy);
-        Some(ComparedData { name, member_id, contents })
+        Some(ComparedData { name, member_id, contents, is_of_these_hosts: false })
     }
 }
 
 fn compared_backup(backup: &ChosenBackup) -> ComparedData {
-    ComparedData { name: "the backup".to_owned(), member_id: None, contents: backup.lineage() }
+    ComparedData {
+        name: "the backup".to_owned(),
+        member_id: None,
+        contents: backup.lineage(),
+        is_of_these_hosts: backup.is_of_these_hosts,
+    }
 }
 
 #[cfg(test)]

@@ -164,13 +164,14 @@ impl RecoveryRun<'_> {
     /// no error.
     async fn inspect_old_cluster(&self, gone: Option<usize>) -> RollbackOutcome {
         let gone = gone.map(|number| self.fleet.hosts[number].label.clone());
-        let found = self.inspect_status().await.into_iter();
-        let hosts: Vec<_> =
-            found.filter_map(|(label, status)| Some((label, status.ok()?))).collect();
-        let patience = self.old_cluster_patience(&hosts);
-        let mut outcome = RollbackOutcome { hosts, ..RollbackOutcome::default() };
+        let mut outcome = RollbackOutcome::default();
         let (begun, mut first_served) = (Instant::now(), None);
         loop {
+            // An etcd that has exited since the last round is not waited for.
+            let found = self.inspect_status().await.into_iter();
+            outcome.hosts =
+                found.filter_map(|(label, status)| Some((label, status.ok()?))).collect();
+            let patience = self.old_cluster_patience(&outcome.hosts);
             match self.ask_old_members(gone.as_deref(), &outcome.hosts, patience).await {
                 Ok(answers) => (outcome.answers, outcome.not_asked) = (answers, None),
                 Err(error) => outcome.not_asked = Some(error.to_string()),

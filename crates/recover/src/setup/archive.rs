@@ -70,7 +70,7 @@ impl<'a> StoredFiles<'a> {
 }
 
 impl Archive {
-    pub(super) fn parse(tar: &[u8]) -> io::Result<Self> {
+    fn parse(tar: &[u8]) -> io::Result<Self> {
         let mut entries = BTreeMap::<PathBuf, Entry>::new();
         for entry in tar::Archive::new(tar).entries()? {
             let mut entry = entry?;

@@ -1,6 +1,8 @@
 //! Describes a cluster from its backups and its hosts, in place of a cluster file.
 
-use super::{DiscoveryError, HostSetup, archive::StoredFiles, find_platform, host::PreparedHost};
+use super::{
+    DiscoveryError, HostSetup, K0S_USERS, archive::StoredFiles, find_platform, host::PreparedHost,
+};
 use crate::survey::ClusterSurvey;
 use futures::future::{join_all, try_join_all};
 use hosts::{
@@ -53,6 +55,11 @@ impl DiscoveredCluster {
         find_platform(&self.setups)
     }
 
+    /// Whether one of the hosts has its own files in the backups, and is set up to take them.
+    pub fn has_stored_backups(&self) -> bool {
+        self.setups.values().any(|it| it.files_from.is_some() && it.backups.is_some())
+    }
+
     /// Corrects a survey for the files that will be installed.
     pub fn anticipate(&self, survey: &mut ClusterSurvey) {
         for host in self.spec.resolve_hosts() {
@@ -103,8 +110,20 @@ impl DiscoveryRequest<'_> {
             return Err(DiscoveryError::Incomplete { findings, hosts: names });
         }
         let warnings = hosts.iter().flat_map(|host| host.warnings.clone()).collect();
-        let labels = spec.resolve_hosts().into_iter().map(|host| host.label);
-        let setups = labels.zip(hosts.into_iter().map(|host| host.setup)).collect();
+        let mut setups = BTreeMap::new();
+        for (host, PreparedHost { mut setup, .. }) in spec.resolve_hosts().into_iter().zip(hosts) {
+            // An included directory may contain etcd's data, which must come from the snapshot.
+            let data = host.data_dir.join(if setup.platform.is_some() { "" } else { "member" });
+            setup.files.retain(|path, _| {
+                !host.wal_dir.iter().chain([&data]).any(|it| path.starts_with(it))
+            });
+            if let Some(k0s) = setup.platform.as_ref().filter(|it| it.platform == Platform::K0s) {
+                setup.owners = K0S_USERS
+                    .map(|(user, file)| (k0s.dir.join("pki").join(file), format!("{user}:0")))
+                    .into();
+            }
+            setups.insert(host.label, setup);
+        }
         Ok(DiscoveredCluster { spec, setups, warnings })
     }
 

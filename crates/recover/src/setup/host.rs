@@ -53,6 +53,7 @@ impl PreparedHost {
     ) -> Result<Self, DiscoveryError> {
         let (setup, overlay) = Default::default();
         let mut host = Self { report, setup, overlay, warnings: Vec::new(), connection: None };
+        let mut is_renamed = false;
         if let Some((stored, point)) = stored.zip(request.point) {
             let base = &point.chosen.backup.manifest;
             let own = list_own(&stored.listing, base, &host.report);
@@ -66,10 +67,20 @@ impl PreparedHost {
                 ));
             }
             host.setup.files_from = with_keys.or(own.first()).map(|it| it.id);
+            is_renamed =
+                own.last().is_some_and(|it| it.host.as_ref() != Some(&host.report.hostname));
             host.setup.config_from = own.last().map(|it| it.id);
             host.plan_files(remote, &stored.fetch_for(&host.setup).await?, request).await?;
         }
         host.plan_backups(remote, request).await?;
+        // The backups of a rehearsal would become the latest ones of the real cluster.
+        if host.setup.backups.take_if(|it| it.needs_init && is_renamed).is_some() {
+            host.warnings.push(format!(
+                "{} has another name than the host that stored its files, so it will take no \
+                 backups; unless this is a rehearsal, run `lifeboat init` there afterwards",
+                host.report.host
+            ));
+        }
         Ok(host)
     }
 
@@ -97,9 +108,10 @@ impl PreparedHost {
         }
         self.report = report;
         if let Some(etcd) = &self.report.etcd {
-            self.setup.etcd_owner.clone_from(&etcd.unit_user);
             self.setup.etcd_version.clone_from(&etcd.version);
-            self.setup.etcd_files.extend(etcd.files.iter().cloned());
+            self.setup.owners.extend(
+                etcd.files.iter().filter_map(|file| Some((file.clone(), etcd.unit_user.clone()?))),
+            );
         }
         Ok(())
     }
@@ -199,7 +211,7 @@ impl PreparedHost {
 }
 
 /// Records which of the archive's entries the host lacks, and which differ.
-pub(super) async fn compare_files(
+async fn compare_files(
     remote: &RemoteHost,
     archive: &Archive,
     setup: &mut HostSetup,

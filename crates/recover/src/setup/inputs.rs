@@ -5,7 +5,7 @@
 
 use super::{
     DiscoveryError, HostSetup,
-    archive::{Archive, Content, Entry, StoredFiles},
+    archive::{Archive, Content, StoredFiles},
 };
 use crate::{
     build::DB,
@@ -64,7 +64,7 @@ impl RecoveryRun<'_> {
             Some(access) => Some(StoredFiles::list(access).await?),
             None => None,
         };
-        let token = match needs_files && self.plan.is_rancher() && !self.plan.files_only {
+        let token = match needs_files && self.plan.is_rancher() {
             true => stage_secret("token", &self.find_token(stored.as_ref(), secrets).await?),
             false => String::new(),
         };
@@ -144,22 +144,24 @@ impl RecoveryRun<'_> {
 }
 
 /// Calls of `stage` in `files.sh`. Each file is named after its position in the plan.
-pub(super) fn stage_archive(setup: &HostSetup, archive: &Archive) -> String {
+fn stage_archive(setup: &HostSetup, archive: &Archive) -> String {
     let all = archive.follow_links();
-    let of_etcd: Vec<_> = setup.etcd_files.iter().filter_map(|file| all.get(file)).collect();
-    let (user, group) = setup.etcd_owner.as_ref().and_then(|it| it.split_once(':')).unzip();
-    let name_of = |entry: &Entry, id: fn(&Entry) -> u64, name: Option<&str>| {
-        let is_etcd = id(entry) != 0 && of_etcd.iter().any(|it| id(it) == id(entry));
-        name.filter(|_| is_etcd).map_or(id(entry).to_string(), str::to_owned)
+    let (mut users, mut groups) = (BTreeMap::new(), BTreeMap::new());
+    for (file, owner) in &setup.owners {
+        let Some((entry, (user, group))) = all.get(file).zip(owner.split_once(':')) else {
+            continue;
+        };
+        users.insert(entry.uid, user);
+        groups.insert(entry.gid, group);
+    }
+    let name_of = |id: u64, names: &BTreeMap<u64, &str>| {
+        names.get(&id).filter(|_| id != 0).map_or(id.to_string(), ToString::to_string)
     };
     let mut code = String::new();
     for (number, path) in setup.files.keys().enumerate() {
         let Some(entry) = archive.0.get(path) else { continue };
-        let owner = quote(&format!(
-            "{}:{}",
-            name_of(entry, |it| it.uid, user),
-            name_of(entry, |it| it.gid, group)
-        ));
+        let owner =
+            quote(&format!("{}:{}", name_of(entry.uid, &users), name_of(entry.gid, &groups)));
         let content = match &entry.content {
             Content::Directory => "directory".to_owned(),
             Content::Link(target) => format!("link {}", quote(target)),

@@ -18,6 +18,19 @@ undo_pause() { [ ! -e "$run_dir/backups-were-running" ] || systemctl start lifeb
 # The service keeps the binary that runs `init`, so an installed one is preferred.
 run_lifeboat() { timeout 600 "$(command -v lifeboat || echo "$agent")" "$@" --cluster "$cluster"; }
 
+# The repository belongs to the ID that the service's user had on the lost host.
+match_repository_owner() {
+  owner=$(stat -Lc %u "$directory")
+  case $owner in 0 | "$(id -u lifeboat 2>/dev/null)") return ;; esac
+  if getent passwd "$owner" >/dev/null; then
+    advice="help: $directory belongs to another user; unless other hosts share it, run: chown -R lifeboat: '$directory'"
+  elif id lifeboat >/dev/null 2>&1; then
+    usermod --uid "$owner" lifeboat
+  else
+    useradd --system --uid "$owner" --user-group --shell /sbin/nologin --home-dir /var/lib/lifeboat lifeboat
+  fi
+}
+
 set_up() {
   if [ -n "$directory" ] && [ ! -e "$directory/lifeboat.json" ]; then
     echo "error: the repository $directory is not on this host; mount it"
@@ -30,7 +43,8 @@ set_up() {
     echo "error: this host lacks etcd's password; pass --user to \`lifeboat init\`"
     return 1
   fi
-  (umask 022 && run_lifeboat init --yes >/dev/null)
+  [ -z "$directory" ] || match_repository_owner
+  (umask 022 && run_lifeboat init --yes >/dev/null) || { echo "${advice-}"; return 1; }
 }
 
 restart() {

@@ -1,8 +1,8 @@
 //! The steps that install a host's certificates and configuration.
 
 use super::{HostCommands, STAGE_FILES, StepBuilder};
-use crate::setup::{FileChange, HostSetup};
-use hosts::{quote, quote_path, spec::Service};
+use crate::setup::{FileChange, HostSetup, K0S_USERS};
+use hosts::{platform::Platform, quote, quote_path, spec::Service};
 use std::path::Path;
 
 impl StepBuilder<'_> {
@@ -21,7 +21,10 @@ impl StepBuilder<'_> {
 
     /// `stage_all` is an input of the step. It also writes the token of k3s and RKE2.
     pub(super) fn stage_files(&self) -> Option<HostCommands> {
-        let run = "begin_staging\nstage_all\nflush -f \"$files\"";
+        // Without its users, k0s runs everything as root.
+        let users = K0S_USERS.iter().filter(|_| self.plan.platform() == Some(Platform::K0s));
+        let users: String = users.map(|(user, _)| format!("create_user {user}\n")).collect();
+        let run = &format!("{users}begin_staging\nstage_all\nflush -f \"$files\"");
         let undo = "rm -rf \"$files/.new\"\nrmdir \"$files\" 2>/dev/null || true";
         let is_needed = self.setup_with_files().is_some() || self.plan.is_rancher();
         is_needed.then(|| self.run_once(STAGE_FILES, &self.file_functions(), run, undo))
@@ -61,25 +64,24 @@ impl StepBuilder<'_> {
         pod.map_or_else(|| quote_path(path), |pod| self.shell(pod).kept_manifest_path())
     }
 
-    /// Leaves the services stopped, but where the discovery of a later run finds them.
-    pub(super) fn release_services(&self) -> HostCommands {
-        let (mut run, mut undo) = (Vec::new(), Vec::new());
+    /// Puts the manifests where the discovery of a later run finds them. The kubelet must then stay
+    /// stopped, also after a reboot, because it would start an empty etcd.
+    pub(super) fn release_manifests(&self) -> Option<HostCommands> {
+        let kubelet = Service::Systemd("kubelet".to_owned());
+        let (mut run, mut undo) = (vec![self.shell(&kubelet).stop()], Vec::new());
         for service in self.stopped_services() {
-            let shell = self.shell(service);
-            run.push(match service {
-                Service::StaticPod(manifest) => {
-                    format!(
-                        "systemctl stop kubelet\nmove {} {}",
-                        shell.kept_manifest_path(),
-                        quote_path(manifest)
-                    )
-                }
-                _ => shell.allow_start(),
-            });
-            undo.push(shell.stop());
+            let (Service::StaticPod(manifest), shell) = (service, self.shell(service)) else {
+                continue;
+            };
+            run.push(format!("move {} {}", shell.kept_manifest_path(), quote_path(manifest)));
+            undo.extend(shell.begin_stop());
         }
-        // A resumed run has stopped the services again, so this step always runs.
+        if undo.is_empty() {
+            return None;
+        }
+        undo.push(self.shell(&kubelet).start());
+        // A resumed run has moved the manifests away again, so this step always runs.
         let run = format!("{}{}\nreleased=yes", self.file_functions(), run.join("\n"));
-        self.new_commands("[ \"${released-}\" = yes ]".to_owned(), run, undo.join("\n"))
+        Some(self.new_commands("[ \"${released-}\" = yes ]".to_owned(), run, undo.join("\n")))
     }
 }

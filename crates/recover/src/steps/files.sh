@@ -44,6 +44,10 @@ begin_staging() {
   mkdir -p "$files/.new"
 }
 
+create_user() { # NAME
+  id "$1" >/dev/null 2>&1 || useradd --system --no-create-home --shell /sbin/nologin "$1"
+}
+
 stage() { # NUMBER OWNER MODE KIND [CONTENT]
   new=$files/.new/$1
   case $4 in
