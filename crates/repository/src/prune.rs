@@ -217,6 +217,7 @@ impl PrunePlan {
         safeguards::keep_evidence(listing.list_evidence_of_copies(options.adopted), &mut decisions);
         safeguards::keep_host_files(&listing, &mut decisions);
         safeguards::keep_earlier_keys(&listing, &mut decisions);
+        safeguards::keep_pinned_files(&listing, &mut decisions);
         let mut history = repository.history(&listing.cluster).await?;
         if let Some(source) = history.unreadable.pop() {
             return Err(source.into());

@@ -237,6 +237,9 @@ pub enum RetentionReason {
         /// The host's name.
         host: String,
     },
+    /// Kept: another host's included files as of a pinned backup.
+    #[strum(to_string = "a host's files for a pinned backup")]
+    PinnedFiles,
     /// Kept: the last backup for earlier recipients.
     #[strum(to_string = "no backup with the later recipients has been verified with its key")]
     EarlierKey,

@@ -73,7 +73,7 @@ fn k3s_returns_to_before_a_token_rotation_and_onto_blank_hosts() {
     Run::of(&mut site.hosts.admin_shell("lifeboat recover rollback --yes")).ok();
     assert_eq!((read_key(&cluster, 1), list_files()), ("later\n".to_owned(), files));
 
-    site.hosts[0].ssh("lifeboat backup");
+    site.hosts[0].ssh("lifeboat backup --wait 5m");
     site.replace_hosts();
     site.recover("").code_is(1).stderr_has(&["/usr/local/bin/k3s is not installed"]);
     site.hosts.iter().for_each(install_k3s);

@@ -109,7 +109,7 @@ fn recover_each_disaster(count: u8, style: UnitStyle) {
     let first = &site.hosts[0];
     site.recover("").code_is(5).stderr_has(&["the cluster is healthy"]);
 
-    first.ssh("lifeboat backup && lifeboat keep latest --as before-upgrade");
+    first.ssh("lifeboat backup --wait 5m && lifeboat keep latest --as before-upgrade");
     let [old, new] = [Etcd::V3_6, Etcd::V3_7].map(Etcd::folder_on_host);
     site.on_all(&format!(
         "grep -rl {old} /etc/systemd/system/etcd.* /etc/default/etcd | xargs sed -i 's|{old}|{new}|' && \
@@ -117,6 +117,9 @@ fn recover_each_disaster(count: u8, style: UnitStyle) {
     ));
     cluster.wait_until_healthy();
     cluster.client().put("key", "upgraded");
+    // The pin must also keep the other hosts' earlier files.
+    site.on_all("lifeboat backup --wait 5m && systemctl stop lifeboat");
+    first.ssh("lifeboat prune --keep-last 1");
     site.recover_to_protected("--at before-upgrade --allow-healthy");
     assert_eq!(read_key(&cluster), "first");
     site.on_all(&format!("pgrep -f ^{old}/etcd"));

@@ -213,7 +213,9 @@ fn find_oldest_kept(
     listing: &Listing,
     decisions: &[RetentionDecision],
 ) -> Option<Revision> {
-    let is_rule = |reason: &RetentionReason| !matches!(reason, RetentionReason::Pinned { .. });
+    let is_rule = |reason: &RetentionReason| {
+        !matches!(reason, RetentionReason::Pinned { .. } | RetentionReason::PinnedFiles)
+    };
     let latest_of = |is_base| {
         let manifests = listing.backups.iter().map(|backup| &backup.manifest);
         manifests.filter(|it| it.is_history_base() == is_base).map(|it| it.started).max()

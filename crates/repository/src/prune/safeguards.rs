@@ -36,6 +36,21 @@ pub(super) fn keep_host_files(listing: &Listing, decisions: &mut [RetentionDecis
     }
 }
 
+/// A return to a pinned backup needs the files that every host had at that time.
+pub(super) fn keep_pinned_files(listing: &Listing, decisions: &mut [RetentionDecision]) {
+    for pinned in listing.backups.iter().filter(|backup| !backup.pins.is_empty()) {
+        for latest in listing.list_host_files() {
+            let (host, address) = (latest.manifest.files_host(), latest.manifest.files_address());
+            let own = listing.list_nearest_files(&pinned.manifest, &|it| {
+                (it.files_host(), it.files_address()) == (host, address)
+            });
+            if let Some(files) = own.first() {
+                keep(decisions, files.id, RetentionReason::PinnedFiles);
+            }
+        }
+    }
+}
+
 /// After a change of recipients, keeps the last backup of the earlier ones until a backup of the
 /// later ones has been decrypted. Nobody may have their key.
 pub(super) fn keep_earlier_keys(listing: &Listing, decisions: &mut [RetentionDecision]) {
