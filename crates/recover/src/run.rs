@@ -150,10 +150,12 @@ impl RecoveryRun<'_> {
             if setup.backups.is_some() {
                 *verified.is_protected.get_or_insert(true) &= notes.contains(DONE);
             }
-            let notes = notes.trim().trim_end_matches(DONE).trim();
-            verified
-                .warnings
-                .extend((!notes.is_empty()).then(|| format!("{}: {notes}", host.label)));
+            for line in notes.lines().filter(|line| *line != DONE) {
+                match verified.warnings.last_mut().filter(|_| line.starts_with(' ')) {
+                    Some(warning) => warning.extend(["\n", line]),
+                    None => verified.warnings.push(format!("{}: {line}", host.label)),
+                }
+            }
         }
     }
 

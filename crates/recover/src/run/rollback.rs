@@ -10,7 +10,11 @@ use crate::{
     survey::healthy_members,
 };
 use etcd_schema::ClusterId;
-use hosts::{facts::RunOutcome, shell::CLAIM_STEP, spec::ResolvedHost};
+use hosts::{
+    facts::RunOutcome,
+    shell::CLAIM_STEP,
+    spec::{ResolvedHost, Service},
+};
 use tokio::time::{Duration, Instant};
 
 /// How long the old cluster may take to serve again, if most of its members run.
@@ -190,9 +194,21 @@ impl RecoveryRun<'_> {
         }
     }
 
+    /// Whether the old etcd runs, or is about to: the kubelet takes a while to start a pod again.
+    fn is_starting(&self, label: &str, status: &HostStatus) -> bool {
+        let was_running_pod = |host: &ResolvedHost| {
+            host.label == label
+                && matches!(host.service, Service::StaticPod(_))
+                && self.plan.host_facts(host).service_running
+        };
+        status.is_etcd_running()
+            || status.data_in_place() == "old" && self.fleet.hosts.iter().any(was_running_pod)
+    }
+
     /// How long to wait for the old cluster. One that had lost its quorum before does not regain it by waiting.
     fn old_cluster_patience(&self, hosts: &[(String, HostStatus)]) -> Duration {
-        let running = hosts.iter().filter(|(_, status)| status.is_etcd_running()).count();
+        let running =
+            hosts.iter().filter(|(label, status)| self.is_starting(label, status)).count();
         Duration::from_secs(match (running * 2 > hosts.len(), &self.plan.rescue) {
             _ if self.plan.replace.is_some() => SERVES_SECONDS,
             (true, _) => SERVES_SECONDS,
@@ -209,7 +225,9 @@ impl RecoveryRun<'_> {
         patience: Duration,
     ) -> Result<Vec<(String, AgentAnswer)>, RunError> {
         let runs = |host: &ResolvedHost| {
-            hosts.iter().any(|(label, status)| *label == host.label && status.is_etcd_running())
+            hosts
+                .iter()
+                .any(|(label, status)| *label == host.label && self.is_starting(label, status))
         };
         let question = |host: &ResolvedHost| {
             let is_other = self.plan.replace.as_ref().is_some_and(|replace| {

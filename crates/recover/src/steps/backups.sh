@@ -67,12 +67,15 @@ wait_for_protection() {
 resume_backups() {
   log=$run_dir/backups.log
   if [ "$needs_init" = true ]; then start=set_up; else start=restart; fi
-  if $start >"$log" 2>&1 9>&- && wait_for_protection >"$log" 2>&1; then
-    touch "$run_dir/protected"
+  if ! $start >"$log" 2>&1 9>&-; then
+    cause="backups did not resume; fix the cause, then run \`lifeboat init\` there with the store's credentials"
+  elif ! wait_for_protection >"$log" 2>&1; then
+    cause="backups have resumed, but \`lifeboat status\` reports"
   else
-    echo "NOT PROTECTED; fix the cause, then run \`lifeboat init\` there with the store's credentials:" >>"$run_dir/notes"
-    tail -n 8 "$log" | sed '/^$/d; s/^/  /' >>"$run_dir/notes"
+    touch "$run_dir/protected"
+    return
   fi
+  { echo "NOT PROTECTED: $cause:"; tail -n 8 "$log" | sed '/^$/d; s/^/  /'; } >>"$run_dir/notes"
 }
 
 undo_resume() {
