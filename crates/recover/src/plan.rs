@@ -431,6 +431,7 @@ hosts:
                 recorded: None,
                 highest: None,
                 is_before_point: false,
+                is_of_these_hosts: false,
                 keys: None,
                 undone: Vec::new(),
             },

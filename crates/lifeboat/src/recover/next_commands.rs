@@ -238,7 +238,7 @@ mod tests {
 
     fn next() -> NextCommands {
         let state_dir = " --state-dir /s".to_owned();
-        NextCommands { file: Some("my.yaml".to_owned()), state_dir }
+        NextCommands { discovered: Arc::default(), file: Some("my.yaml".to_owned()), state_dir }
     }
 
     #[test]
