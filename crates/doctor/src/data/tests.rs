@@ -62,10 +62,11 @@ fn a_directory_without_usable_data_is_never_healthy() {
     let first_start = Outline { has_database: true, is_empty: true, ..Outline::default() };
     let replace =
         "lifeboat recover replace cluster.yaml m1 --cluster etcd --discover HOST,HOST,HOST";
+    let restore = "lifeboat recover run --backup REPOSITORY_OR_FILE";
     for (contents, findings, commands) in [
         (Contents::Nothing, "not_data_directory m1", &[][..]),
         (Contents::Unreadable("permission denied".into()), "access_denied m1", &[]),
-        (Contents::Data(first_start.into()), "member_emptied m1", &[replace]),
+        (Contents::Data(first_start.into()), "member_emptied m1", &[replace, restore]),
     ] {
         let mut seen = Observations { cluster_file: None, ..Observations::healthy(1) };
         seen.members[0].live = None;

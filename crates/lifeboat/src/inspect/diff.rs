@@ -67,12 +67,19 @@ enum AgainstArg {
 impl FromStr for AgainstArg {
     type Err = String;
 
-    /// A word names a backup or a pin, unless it is an existing file or looks like a path.
+    /// Any word is a valid backup name, but only a word that starts with a revision can match one.
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let is_path = Path::new(text).exists();
-        let is_name = !is_path && !text.contains(['/', '.']);
+        let is_name = !is_path
+            && text.starts_with(|c: char| c.is_ascii_digit())
+            && !text.contains(['/', '.']);
         match text.parse() {
             _ if text == "live" => Ok(Self::Live),
+            Ok(RestorePoint::Backup(_)) if !is_name && !is_path && !text.contains(['/', '.']) => {
+                Err("no such file; expected `live`, a point such as latest, revision:N or time:1h, \
+                     or a snapshot"
+                    .to_owned())
+            }
             Ok(RestorePoint::Backup(_)) if !is_name => Ok(Self::Snapshot(text.to_owned())),
             Err(_) if is_path || text.contains("://") => Ok(Self::Snapshot(text.to_owned())),
             point => point.map(Self::Point).map_err(|error: units::InvalidPoint| error.to_string()),

@@ -31,7 +31,7 @@ const HEADING: &str = "Discovery";
 /// Where the cluster's file is made from
 #[derive(Debug, Default, clap::Args)]
 pub(super) struct DiscoverArgs {
-    /// Inspect these hosts [default without CLUSTER.yaml: those in the backups]
+    /// Inspect these hosts [default: those in the backups]
     ///
     /// Reads systemd units, static pods and config files, and changes nothing. If you name a
     /// CLUSTER.yaml, it is generated, with comments for missing or conflicting settings.
@@ -48,7 +48,7 @@ pub(super) struct DiscoverArgs {
     #[arg(long, help_heading = HEADING, conflicts_with = "from_endpoint")]
     from_backup: bool,
 
-    /// Cluster name [default without CLUSTER.yaml: the repository's only cluster]
+    /// Cluster name [default: the only one]
     #[arg(long, help_heading = HEADING, value_name = "NAME")]
     pub(super) cluster: Option<ClusterName>,
 

@@ -183,7 +183,7 @@ fn the_name_of_a_pin_selects_its_backup() {
         let run = repo.run(command.iter().chain(&["before-upgrade"])).ok();
         assert!(run.stdout.contains(&pinned), "{run}");
     }
-    let diff = repo.run(["diff", "--at", &pinned, "--against", "before-upgrade"]).ok();
+    let diff = repo.run(["diff", "--at", "before-upgrade", "--against", &pinned]).ok();
     diff.stderr_has(&["0 added, 0 removed, 0 modified"]);
 
     let (prefix, _) = latest.split_once('-').unwrap();
