@@ -36,7 +36,7 @@ fn list_manifests(host: &Host) -> Vec<serde_json::Value> {
 
 /// A sheet that release 1.0.0 wrote, with the addresses of these hosts.
 fn read_released_sheet(name: &str, hosts: &Hosts) -> String {
-    let path = format!("{}/../../fixtures/recovery-sheets/{name}.txt", env!("CARGO_MANIFEST_DIR"));
+    let path = testbed::fixtures::fixture(&format!("recovery-sheets/{name}.txt"));
     let sheet = std::fs::read_to_string(path).unwrap();
     (1..).zip(hosts.iter()).fold(sheet, |sheet, (number, host)| {
         sheet.replace(&format!("192.0.2.{number}"), &host.address().to_string())
