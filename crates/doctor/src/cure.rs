@@ -65,7 +65,7 @@ impl Observations {
                 let name = name.unwrap_or("etcd");
                 line(&["replace cluster.yaml", arguments, "--cluster", name, &discover])
             }
-            (None | Some(Platform::K0s | Platform::K3s | Platform::Rke2), _) => {
+            (platform, _) if platform.is_none_or(hosts::platform::is_recoverable) => {
                 // A configured repository has the members, so `--from-member` names it too.
                 let members = match self.invocation.backup_flags.as_deref() {
                     Some(flags) if flags != arguments => flags,
@@ -75,9 +75,13 @@ impl Observations {
                 let dry_run = if command == "plan" { "--dry-run" } else { "" };
                 line(&["run", arguments, members, &cluster, dry_run])
             }
-            (Some(other), _) => {
-                line(&["plan --platform", other.id(), arguments, &cluster, &discover])
-            }
+            (other, _) => line(&[
+                "plan --platform",
+                other.map_or("", Platform::id),
+                arguments,
+                &cluster,
+                &discover,
+            ]),
         }
     }
 

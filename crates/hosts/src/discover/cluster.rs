@@ -448,6 +448,7 @@ fn format_comments(findings: &[Finding], indent: &str) -> String {
             Finding::NotFound { .. } => "",
             _ if finding.is_refusal() => "REFUSED: ",
             _ if finding.is_contradiction() => "CONTRADICTION: ",
+            _ if finding.needs_decision() => "not found: ",
             _ => "note: ",
         };
         format!("{indent}# {mark}{text}\n")

@@ -230,7 +230,10 @@ impl RunArgs {
     ) -> Result<(), Failure> {
         let may_split = self.backup.left_out.check_resumed(run, interrupt)?;
         let Some(answers) = unless_interrupted(interrupt, run.survey_if_unchanged())? else {
-            return Ok(());
+            return match may_split {
+                true => confirm_by_name(run.plan, "continue", self.yes, interrupt),
+                false => Ok(()),
+            };
         };
         if let Err(mut refused) = self.refuse_cluster_in_use(&answers, &run.plan.backup) {
             if run.plan.rescue.is_some() {
@@ -267,7 +270,7 @@ impl RunArgs {
                 let discard = "to discard all writes since the backup, pass --allow-healthy";
                 cure.unwrap_or_default() + discard
             }
-            // By the next attempt, `latest` may be a backup of the emptied cluster.
+            // By the next attempt, `latest` may be a backup of another cluster.
             ClusterInUse::Doubtful { .. } => format!(
                 "this may be the backup's cluster, reinitialised, or a different cluster that is in \
                  use; to replace it with the backup, pass --allow-healthy{}",
