@@ -70,11 +70,9 @@ tests:
     exp_alerts:
     - exp_labels: {severity: critical, cluster: a, repository: r}
       exp_annotations:
-        summary: 'The revision of a in r is below an earlier backup or earlier history'
+        summary: 'a has lost data that r still has'
         description: >-
-          The cluster was reinitialised, empty or from an old copy, or the backup came from a
-          partitioned member. `lifeboat status` shows both revisions. Retention keeps the
-          earlier backups, which may hold data that the cluster has lost.
+          The last point before the loss is kept. `lifeboat status` shows how to restore it or confirm the change.
   - {eval_time: 25m, alertname: LifeboatRevisionFell}
   - {eval_time: 9m, alertname: LifeboatNewRepository}
   - eval_time: 10m

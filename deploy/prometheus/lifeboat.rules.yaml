@@ -42,15 +42,12 @@ groups:
         No backup has ever succeeded, or all were deleted. Check `error` in /status, and send the
         daemon SIGUSR1 to back up now.
   - alert: LifeboatRevisionFell
-    # An etcd revision normally only increases.
     expr: lifeboat_backup_revision_fell == 1
     labels: {severity: critical}
     annotations:
-      summary: 'The revision of {{ $labels.cluster }} in {{ $labels.repository }} is below an earlier backup or earlier history'
+      summary: '{{ $labels.cluster }} has lost data that {{ $labels.repository }} still has'
       description: >-
-        The cluster was reinitialised, empty or from an old copy, or the backup came from a
-        partitioned member. `lifeboat status` shows both revisions. Retention keeps the
-        earlier backups, which may hold data that the cluster has lost.
+        The last point before the loss is kept. `lifeboat status` shows how to restore it or confirm the change.
   - alert: LifeboatIncludeMissing
     expr: lifeboat_backup_missing_includes > 0
     for: 1h

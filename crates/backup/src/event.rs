@@ -115,7 +115,7 @@ pub enum Event {
     Proved,
     /// A backup is there.
     Committed { repository: usize, manifest: Box<Manifest> },
-    /// The newest backup there has a lower revision than one before.
+    /// The cluster has lost data, or the backup has older data than an earlier one.
     RevisionFell { repository: usize, fallen: FallenRevision },
     /// The last `backup` has recipients that have replaced those of the new one.
     KeysReplaced { repository: usize, backup: repository::BackupId },

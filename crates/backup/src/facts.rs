@@ -12,7 +12,10 @@ use etcd_live::{Candidate, Flaw, LAG_ENTRIES_MAX, Why};
 use etcd_schema::{ClusterId, MemberId};
 use jiff::Timestamp;
 use kube_encryption::{KeyCounts, KeyName};
-use repository::manifest::{Etcd, Member, NeededKey, Source, SourceDoubt, Verification};
+use repository::{
+    lineage::{KeyStamp, ProfileSampler, RestoreOrigin},
+    manifest::{Etcd, Member, NeededKey, Source, SourceDoubt, Verification},
+};
 use snapshot::{DIGEST_BYTES, Snapshot, SnapshotError, Survey, Verified};
 use units::Revision;
 
@@ -61,15 +64,19 @@ pub(crate) fn etcd_of(
     let survey = snapshot.survey();
     let (mut live_keys, mut counts) = (0, KeyCounts::default());
     let mut kubernetes_uid = None;
-    let mut sampler = Sampler::default();
+    let (mut sampler, mut profile) = (Sampler::default(), ProfileSampler::default());
     visit_live(snapshot, |kv| {
         if kubernetes_uid.is_none() {
             kubernetes_uid = find_kubernetes_uid(kv.key, kv.value);
         }
         live_keys += 1;
         counts.add(kv.value);
+        let (created, modified, name_length) = (kv.create_revision, kv.mod_revision, kv.key.len());
+        profile
+            .add(KeyStamp { created, name_length, version: kv.version, modified }, kv.lease != 0);
         sampler.add(kv);
     })?;
+    let origin = |(from, to)| RestoreOrigin { from: Revision(from), to: Revision(to) };
     let needed =
         |(KeyName { provider, name, key_id }, values)| NeededKey { provider, name, key_id, values };
     let etcd = Etcd {
@@ -85,6 +92,7 @@ pub(crate) fn etcd_of(
         members: survey.members.iter().map(describe_member).collect(),
         doubt: None,
         encryption_keys: Some(counts.into_counts().map(needed).collect()),
+        profile: Some(profile.finish(survey.meta.restore.map(origin))),
     };
     Ok((etcd, sampler.finish()))
 }

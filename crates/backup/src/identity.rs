@@ -4,7 +4,11 @@
 //! cluster ID, it is random, and a restore keeps it.
 
 use etcd_live::{Candidate, Connection, LiveError, Refusal};
-use repository::{Manifest, lease::this_host, listing::is_bump};
+use repository::{
+    Manifest,
+    lease::this_host,
+    lineage::{Observation, Relation, relate},
+};
 use units::Revision;
 
 /// The namespace's key with the default etcd prefix, and with OpenShift's.
@@ -38,20 +42,27 @@ async fn read_kubernetes_uid(connection: &Connection) -> Result<Option<String>, 
 pub(crate) async fn is_backup_of(member: &Candidate, backup: &Manifest) -> Result<bool, LiveError> {
     let (connection, stored) = (&member.connection, &backup.etcd);
     let revision = connection.read_agreed_header().await?.revision;
-    if revision < stored.revision
-        || is_bump(stored.revision, revision)
-        || stored.cluster_id != Some(member.status.header.cluster_id.to_string())
-        || backup.loopback_host().is_some_and(|host| host != this_host())
-    {
-        return Ok(false);
-    }
-    if stored.kubernetes_uid.is_some()
-        && read_kubernetes_uid(connection).await? != stored.kubernetes_uid
-    {
-        return Ok(false);
-    }
+    let (cluster_id, host) = (member.status.header.cluster_id.to_string(), this_host());
+    let uid = match stored.kubernetes_uid {
+        Some(_) => Some(read_kubernetes_uid(connection).await?.unwrap_or_default()),
+        None => None,
+    };
+    let earlier = Observation::of(backup);
+    let live = Observation {
+        revision,
+        cluster_id: Some(&cluster_id),
+        kubernetes_uid: uid.as_deref(),
+        host: Some(&host),
+        peer_urls: earlier.peer_urls.clone(),
+        endpoint: earlier.endpoint,
+        ..Observation::default()
+    };
+    let continues = |same_hash| relate(&earlier, &live, same_hash).0 == Relation::Continues;
     let may_hash = member.status.is_cheap_to_hash() && stored.hash_kv.differed.is_empty();
-    Ok(!may_hash || has_state_of(connection, backup).await? != Some(false))
+    Ok(match may_hash && continues(Some(true)) {
+        true => continues(has_state_of(connection, backup).await?),
+        false => continues(None),
+    })
 }
 
 /// Whether the member has the backup's HashKV at the backup's revision. Returns `None` if a

@@ -5,6 +5,7 @@ use crate::{
     finding::{Cause, Finding, Step},
 };
 use jiff::SignedDuration;
+use repository::lineage::is_bump;
 use status::{ClusterStatus, FindingKind, Severity, StatusReport};
 use units::Revision;
 
@@ -38,6 +39,21 @@ pub(crate) fn diagnose(seen: &Observations, findings: &mut Vec<Finding>) {
 
 /// The last backup alone does not show a loss, because a daemon soon backs up an etcd that started empty.
 fn find_loss(seen: &Observations, status: &ClusterStatus, live: Revision) -> Option<Finding> {
+    if let Some(fallen) = &status.fallen
+        && let Some((loss, _)) = fallen.loss.as_deref()
+    {
+        // The next backup ends the loss of a cluster that has been restored.
+        let is_restored = is_bump(fallen.newest_revision, live);
+        let backup = seen.invocation.backup_flags.as_deref().unwrap_or_default();
+        let mut command = seen.recover_command("run", backup);
+        if !loss.is_certain() {
+            command = format!("{command} --at {}", loss.name_last_good_point());
+        }
+        // The cluster has quorum, which only a distribution's printed procedure does not check.
+        let flag = if command.contains(" --platform ") { "" } else { " --allow-healthy" };
+        let restore = Step::run("restore the last point before the loss", command + flag);
+        return (!is_restored).then(|| report_loss(loss.to_string(), restore));
+    }
     // A backup that ended during the examination may be ahead of what the members reported.
     let last = status.last_backup.filter(|it| it.finished < seen.started);
     let has_fallen = status.find(FindingKind::RevisionFell).is_some();
@@ -49,10 +65,9 @@ fn find_loss(seen: &Observations, status: &ClusterStatus, live: Revision) -> Opt
         status.fallen.as_ref().map(|it| (it.highest_revision, format!("backup {}", it.highest))),
     ];
     let (revision, point) = stored.into_iter().flatten().max_by_key(|(revision, _)| *revision)?;
-    // Under a new cluster ID, `latest` selects the cluster that has lost the data.
-    let earlier = status
-        .fallen
-        .as_ref()
+    let evidence = format!("it is at revision {live}, but {point} is at revision {revision}");
+    // Between clusters, `latest` is decided by time.
+    let earlier = (status.fallen.as_ref())
         .filter(|fallen| latest.is_some_and(|latest| latest.revision < fallen.highest_revision));
     let restore = earlier.map_or_else(
         || seen.restore_cluster(),
@@ -63,17 +78,15 @@ fn find_loss(seen: &Observations, status: &ClusterStatus, live: Revision) -> Opt
             ))
         },
     );
-    (live < revision).then(|| {
-        Finding::new(Cause::DataLost, "the cluster has lost data that its backups have")
-            .evidence([format!("it is at revision {live}, but {point} is at revision {revision}")])
-            .cure([
-                Step::manual(
-                    "if you reset or rolled back the cluster on purpose, only take a new backup, and follow any hint of `lifeboat status`",
-                ),
-                Step::manual("otherwise, stop `lifeboat serve` and any job that runs `backup` or `prune`"),
-                restore,
-            ])
-    })
+    (live < revision).then(|| report_loss(evidence, restore))
+}
+
+fn report_loss(evidence: String, restore: Step) -> Finding {
+    let confirm = "if you reset or rolled back the cluster on purpose, take a backup, and \
+                   confirm the change as `lifeboat status` describes";
+    Finding::new(Cause::DataLost, "the cluster has lost data that its backups have")
+        .evidence([evidence])
+        .cure([Step::manual(confirm), restore])
 }
 
 #[cfg(test)]
@@ -105,6 +118,7 @@ mod tests {
             notes: Vec::new(),
             peer_urls: Vec::new(),
             fallen: fell_from.map(|revision| FallenRevision {
+                loss: None,
                 newest: id(1),
                 newest_revision: Revision(1),
                 newest_started: time,

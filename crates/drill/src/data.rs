@@ -86,8 +86,13 @@ pub(crate) fn restore_member(
         .map_err(RestoreError::from)?;
     let data_dir = point.access.spool_dir.join(DATA_DIR);
     let destination = Destination::Member { name: MEMBER.to_owned(), data_dir, wal_dir: None };
-    let request =
-        RestoreRequest { cluster, destination, target: Some(target), bump: point.bump(None) };
+    let request = RestoreRequest {
+        cluster,
+        destination,
+        target: Some(target),
+        bump: point.bump(None),
+        records_origin: true,
+    };
     Ok(checked.restore(&request, drop, is_stopped)?.revision)
 }
 

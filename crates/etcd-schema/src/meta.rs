@@ -18,6 +18,8 @@ pub struct Meta {
     pub finished_compact: Option<RecordRevision>,
     /// Schema version, such as `3.6.0`; etcd 3.6 and later.
     pub storage_version: Option<String>,
+    /// The revision that Lifeboat last restored, and the one that the cluster then started at.
+    pub restore: Option<(i64, i64)>,
 }
 
 /// JSON of raft's `ConfState`. Ids are numbers above 2^53, so they are parsed as integers.
@@ -72,6 +74,8 @@ impl Meta {
     pub const FINISHED_COMPACT: &[u8] = b"finishedCompactRev";
     /// Key of [`storage_version`](Self::storage_version), text.
     pub const STORAGE_VERSION: &[u8] = b"storageVersion";
+    /// Key of [`restore`](Self::restore), twice 8 bytes big-endian. etcd keeps it, but never reads it.
+    pub const RESTORE: &[u8] = b"lifeboatRestore";
 
     /// Takes one pair of the bucket in.
     pub fn read(&mut self, key: &[u8], value: &[u8]) -> Result<(), SchemaError> {
@@ -85,6 +89,11 @@ impl Meta {
             Self::FINISHED_COMPACT => self.finished_compact = Some(RecordRevision::parse(value)?),
             Self::STORAGE_VERSION => {
                 self.storage_version = Some(String::from_utf8_lossy(value).into_owned());
+            }
+            Self::RESTORE => {
+                let ends = value.first_chunk().zip(value.last_chunk());
+                self.restore =
+                    ends.map(|(from, to)| (i64::from_be_bytes(*from), i64::from_be_bytes(*to)));
             }
             _ => {}
         }

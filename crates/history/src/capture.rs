@@ -11,6 +11,7 @@
 mod clock;
 mod cluster;
 mod copies;
+mod deletions;
 mod event;
 mod options;
 mod orphans;

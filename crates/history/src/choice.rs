@@ -14,6 +14,7 @@ use repository::{
         HistoryCatalog, HistoryStatus, RevisionRange, Standing, Stretch, TimelineId, Verdict,
         find_latest,
     },
+    lineage::Loss,
     listing::{FallenRevision, FoundBackup, ListedBackup, Listing, Target, UnfitReason},
 };
 use serde::{Deserialize, Serialize};
@@ -47,8 +48,10 @@ pub struct ChosenPoint {
     pub is_exact: bool,
     /// Backups that would have been better, but cannot be relied on.
     pub skipped: Vec<(BackupId, UnfitReason)>,
-    /// Where time and revision disagree on which backup is the newest.
+    /// Why the latest backup does not have the latest data, if that concerns this point.
     pub fallen: Option<FallenRevision>,
+    /// A loss before the point that may be a mass deletion.
+    pub deletion: Option<Box<Loss>>,
     /// The backup to take if this one turns out to be damaged.
     pub next: Option<BackupId>,
     /// The highest revision in any backup or timeline of the cluster, which clients may have seen.
@@ -86,6 +89,7 @@ impl ChosenPoint {
             is_exact,
             skipped,
             fallen,
+            deletion: None,
             next,
             highest: backup.manifest.etcd.revision,
             has_history: false,
@@ -187,7 +191,8 @@ impl HistoryAccess {
             Some(Target::Time(time)) => self.rank_timelines_at(catalog, time).await?,
             _ => Vec::new(),
         };
-        let from = Candidates { catalog, listing, stretches: &stretches, ranked: &ranked };
+        let losses = &catalog.losses(listing);
+        let from = Candidates { catalog, listing, stretches: &stretches, losses, ranked: &ranked };
         let mut chosen = match (&target, point) {
             (_, RestorePoint::Fixed(base, revision)) => {
                 self.choose_fixed(*base, *revision, listing, &stretches, now).await?
@@ -211,11 +216,27 @@ impl HistoryAccess {
         };
         chosen.highest = listing.highest_revision.max(catalog.highest_revision());
         chosen.has_history = !catalog.timelines.is_empty();
+        let base = &chosen.backup.manifest;
+        if let Some(loss) = losses.find_reported()
+            && (*point == RestorePoint::Latest || loss.precedes(base))
+        {
+            chosen.fallen = listing.describe_loss(losses);
+        }
+        let uncertain = losses.list_open().filter(|loss| !loss.is_certain());
+        let deletion = uncertain.chain(losses.list_deletions(base, now)).find(|loss| {
+            loss.last_good_revision() < chosen.revision() && loss.before.time <= base.position()
+        });
+        chosen.deletion = deletion.cloned().map(Box::new);
         if let Some(shared) = listing.find_shared_name(None) {
             let origin = chosen.backup.manifest.describe_origin();
             warn(format!(
                 "{shared}; this point is from {origin}. If that is the wrong one, select a backup by name"
             ));
+        } else if let Some(moved) = listing.find_moved_cluster(None)
+            && !matches!(point, RestorePoint::Backup(_) | RestorePoint::Fixed(..))
+            && base.id.started() >= moved.first.started()
+        {
+            warn(moved.to_string());
         }
         list_doubts(point, &chosen, &status).into_iter().for_each(warn);
         self.describe_other_timelines(point, &chosen, &from).await?.into_iter().for_each(warn);
@@ -233,7 +254,7 @@ impl HistoryAccess {
     ) -> Result<ChosenPoint, HistoryError> {
         let (listing, stretches) = (from.listing, from.stretches);
         let find_by_name = |id: BackupId| listing.find(&Target::Name(id.to_string()), now);
-        let found = ChosenPoint::of_backup(listing.find(target, now)?);
+        let found = ChosenPoint::of_backup(listing.find_with_losses(target, from.losses, now)?);
         let has_found =
             |bases: &[&ListedBackup]| bases.iter().any(|base| base.id() == found.backup.id());
         let located = match *target {

@@ -1,5 +1,5 @@
 use advice::{Advice, Explain, FailureKind, advise};
-use repository::{BackupId, ClusterName, history::RevisionRange, listing::SharedName};
+use repository::{BackupId, ClusterName, history::RevisionRange, lineage::SharedName};
 use std::{io, path::PathBuf};
 use units::Revision;
 

@@ -43,13 +43,13 @@ impl KeyLoss {
 
     /// Compares a number of keys with the backups before `base`. If most are lost, returns the last
     /// backup before the loss, and the highest count. This needs no identity.
-    pub fn find_backup_before<'l>(
+    fn find_backup_before<'l>(
         listing: &'l Listing,
         base: &Manifest,
         keys: u64,
     ) -> Option<(&'l Manifest, u64)> {
         let earlier = list_earlier_backups(listing, base);
-        let peak = earlier.iter().map(|backup| backup.etcd.live_keys).max()?;
+        let peak = earlier.iter().map(|backup| backup.etcd.count_keys().lasting()).max()?;
         let good = earlier.into_iter().find(|backup| !is_most_lost(backup.etcd.live_keys, peak))?;
         is_most_lost(keys, peak).then_some((good, peak))
     }
@@ -76,13 +76,27 @@ impl HistoryAccess {
     ) -> Result<(u64, Option<KeyLoss>), HistoryError> {
         let base = &chosen.backup.manifest;
         let keys = trend.current().keys;
+        let deletion =
+            chosen.deletion.as_deref().filter(|it| is_most_lost(keys, it.before.counts.keys));
+        // A capture has marked the exact point, which may be several backups ago.
+        if let Some(loss) = deletion.filter(|it| it.history.is_some_and(|end| end.until.is_some()))
+            && !trend.has_lost_most()
+        {
+            let last_good_point =
+                RestorePoint::Fixed(loss.before.backup, loss.last_good_revision());
+            let last_good_keys = loss.before.counts.keys;
+            return Ok((keys, Some(KeyLoss { keys, last_good_point, last_good_keys })));
+        }
         if !trend.has_lost_most()
             && !self.repository.has_earlier_revision(&self.cluster, base.id).await?
         {
             return Ok((keys, None));
         }
         let listing = self.repository.backups_by_index(&self.cluster).await?;
-        let earlier = KeyLoss::find_backup_before(&listing, base, keys);
+        let earlier = KeyLoss::find_backup_before(&listing, base, keys).or_else(|| {
+            let before = deletion?.before;
+            Some((&listing.get(before.backup)?.manifest, before.counts.keys))
+        });
         let trend = match earlier {
             Some((_, peak)) => self.scan_point(chosen, peak).await?.0,
             None => trend,
@@ -115,7 +129,7 @@ impl HistoryAccess {
         let mut revisions = stretch.bases.iter().map(|next| next.manifest.etcd.revision);
         let last = revisions.find(|next| *next > base.etcd.revision);
         let last = last.unwrap_or(stretch.revisions.last);
-        let (trend, timeline) = (KeyTrend::new(count_of(base), peak), stretch.timeline.start.id);
+        let (trend, timeline) = (KeyTrend::after(base, peak), stretch.timeline.start.id);
         let (trend, ..) = self.fold_trend(trend, timeline, last, |(), _, _| {}).await?;
         Ok(trend.find_last_good().unwrap_or_else(|| trend.current()))
     }
@@ -128,7 +142,7 @@ impl HistoryAccess {
         earlier_peak: u64,
     ) -> Result<(KeyTrend, Option<String>), HistoryError> {
         let base = &chosen.backup.manifest;
-        let trend = KeyTrend::new(count_of(base), earlier_peak);
+        let trend = KeyTrend::after(base, earlier_peak);
         let Some(plan) = &chosen.replay else { return Ok((trend, base.etcd.version.clone())) };
         let (trend, (), summary) =
             self.fold_trend(trend, plan.timeline, plan.revision, |(), _, _| {}).await?;
@@ -143,7 +157,7 @@ impl HistoryAccess {
         last: Revision,
         add: impl Fn(&mut T, Timestamp, KeyCount) + Send + 'static,
     ) -> Result<T, HistoryError> {
-        let trend = KeyTrend::new(count_of(base), 0);
+        let trend = KeyTrend::after(base, 0);
         Ok(self.fold_trend(trend, timeline, last, add).await?.1)
     }
 

@@ -1,6 +1,8 @@
 //! Follows the number of keys through a series of changes, to find where most of them were deleted.
 
+use crate::key_loss::count_of;
 use etcd_schema::KeyValue;
+use repository::Manifest;
 use units::Revision;
 
 /// A decline counts as one event while it loses at least one key in this many revisions. Slower
@@ -30,12 +32,26 @@ pub struct KeyTrend {
     decline_start: KeyCount,
     /// `decline_start` as of the last revision that had at least half of the peak.
     last_good: Option<KeyCount>,
+    /// No more keys than this have been without a lease. The others are expected to disappear.
+    lasting_max: u64,
 }
 
 impl KeyTrend {
     /// Starts at a known count. `earlier_peak` is the highest count known from before it, or 0.
     pub fn new(start: KeyCount, earlier_peak: u64) -> Self {
-        Self { current: start, peak: earlier_peak, decline_start: start, last_good: None }
+        let (peak, lasting_max) = (earlier_peak, start.keys);
+        Self { current: start, peak, decline_start: start, last_good: None, lasting_max }
+    }
+
+    /// Starts at a backup.
+    pub(crate) fn after(backup: &Manifest, earlier_peak: u64) -> Self {
+        let lasting_max = backup.etcd.count_keys().lasting();
+        Self { lasting_max, ..Self::new(count_of(backup), earlier_peak) }
+    }
+
+    /// Returns the count before the current decline.
+    pub(crate) fn decline_start(&self) -> KeyCount {
+        self.decline_start
     }
 
     /// Adds the next change. Changes must arrive in revision order.
@@ -48,6 +64,7 @@ impl KeyTrend {
             self.current.keys = self.current.keys.saturating_sub(1);
         } else if kv.version == 1 {
             self.current.keys += 1;
+            self.lasting_max += u64::from(kv.lease == 0);
         }
     }
 
@@ -71,7 +88,7 @@ impl KeyTrend {
         let score = |count: KeyCount| {
             i128::from(count.keys) * REVISIONS_PER_LOST_KEY + i128::from(count.revision.0)
         };
-        self.peak = self.peak.max(self.current.keys);
+        self.peak = self.peak.max(self.current.keys.min(self.lasting_max));
         if self.has_lost_most() {
             self.decline_start = self.current;
             return;

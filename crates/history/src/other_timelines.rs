@@ -7,7 +7,8 @@ use data_dir::HistoryPoint;
 use jiff::{SignedDuration, Timestamp};
 use repository::{
     history::{DatedRevision, HistoryCatalog, Standing, Stretch, TimelineHistory},
-    listing::{ListedBackup, Listing, is_bump},
+    lineage::{Losses, is_bump},
+    listing::{ListedBackup, Listing},
 };
 use units::Revision;
 
@@ -19,6 +20,7 @@ pub(crate) struct Candidates<'a> {
     pub(crate) catalog: &'a HistoryCatalog,
     pub(crate) listing: &'a Listing,
     pub(crate) stretches: &'a [Stretch<'a>],
+    pub(crate) losses: &'a Losses,
     /// For a `time:` point, the timelines at that time. The most likely one is last.
     pub(crate) ranked: &'a [Presence<'a>],
 }
@@ -131,6 +133,8 @@ impl HistoryAccess {
             }),
         };
         let mut doubts = match point {
+            // The warning about the loss explains why later timelines are not used.
+            RestorePoint::Latest if from.losses.find_certain().is_some() => Vec::new(),
             RestorePoint::Latest => self.compare_ends(chosen, own, from).await?,
             RestorePoint::Past(HistoryPoint::Time(time)) => {
                 if from.ranked.iter().all(|seen| seen.after.is_none()) {

@@ -26,6 +26,10 @@ impl HistoryAccess {
         listing: &Listing,
         now: Timestamp,
     ) -> Result<Option<ChosenPoint>, HistoryError> {
+        // A loss can lead to a point that is far from the end.
+        if listing.lineage.losses.find_reported().is_some() {
+            return Ok(None);
+        }
         let Some(way) = find_way(point, lister, listing).await? else { return Ok(None) };
         let end = RevisionRange { after: Revision::MAX, last: Revision::MAX };
         let ranges = [way, end].map(|range| widen(range, listing));

@@ -3,7 +3,7 @@
 use crate::{
     ClusterState, HistoryAccess, HistoryError, KeyTrend, ReplayPlan,
     cluster_state::disarm_alarms,
-    key_loss::{count_of, observe_revision},
+    key_loss::observe_revision,
     proof::check_newest_answers,
     quota::check_size,
     reader::{ReadSummary, SegmentSource},
@@ -78,7 +78,7 @@ impl HistoryAccess {
                 checked_at: None,
                 warnings: Vec::new(),
                 etcd_version: base.etcd.version.clone(),
-                key_trend: KeyTrend::new(count_of(base), 0),
+                key_trend: KeyTrend::after(base, 0),
                 has_old_auth: false,
                 cluster: None,
             });
@@ -142,7 +142,7 @@ impl HistoryAccess {
         let fetched = self.fetch_backup(base, watcher).await?;
         let (id, after, dir, watcher) =
             (base.id, base.etcd.revision, self.spool_dir.clone(), watcher.clone());
-        let (status_hash, mut key_trend) = (base.etcd.hash, KeyTrend::new(count_of(base), 0));
+        let (status_hash, mut key_trend) = (base.etcd.hash, KeyTrend::after(base, 0));
         self.read_changes_from(source, RevisionRange { after, last }, move |reader| {
             let base = fetched
                 .verify(DigestRule::Required, &mut |finding| watcher.tell(Event::Found(finding)))?;

@@ -123,6 +123,7 @@ impl Scene {
         let warn = |warning| warnings.lock().unwrap().push(warning);
         let chosen =
             self.access.choose_point(&point.parse().unwrap(), at(9000), &warn).await.unwrap();
+        chosen.fallen.iter().for_each(|fallen| warn(fallen.to_string()));
         Choice {
             timeline: chosen.replay.as_ref().map_or(0, |replay| replay.timeline.number),
             revision: chosen.revision().0,
@@ -313,7 +314,7 @@ async fn an_emptied_cluster_is_warned_of_after_it_has_passed_the_old_revision() 
         let empty = scene.begin(cluster_id, 60, 1, 0).await;
         scene.record(empty, 60..160, 1).await;
         scene.back_up(cluster_id, 160, 11, 10);
-        scene.expect("latest", (2, 11), "timeline 1 goes up to revision 7").await;
+        scene.expect("latest", (1, 7), "the revision has fallen from 7 to 1").await;
     }
 }
 

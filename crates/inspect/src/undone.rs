@@ -234,7 +234,8 @@ impl<'a> UndoneSearch<'a> {
         known: Revision,
     ) -> Option<&'l Manifest> {
         let own = &point.chosen.backup.manifest;
-        let restarts = listing.began_anew.iter().chain(&listing.rollbacks).map(|id| id.started());
+        let restarts =
+            listing.began_anew.iter().chain(&listing.lineage.rollbacks).map(|id| id.started());
         let restart = restarts.filter(|time| *time > own.started).min();
         let usable = listing.backups.iter().filter(|backup| backup.unfit_reason().is_none());
         let later = usable.map(|backup| &backup.manifest).filter(|backup| {

@@ -190,7 +190,13 @@ impl NewClusterArgs {
         let version_note = noted.and_then(|given| given.version.note(&given.release));
         let member_notes = notes.into_iter().filter_map(report_member_note);
         Ok(PlannedCluster {
-            request: RestoreRequest { cluster, destination, target, bump: 0 },
+            request: RestoreRequest {
+                cluster,
+                destination,
+                target,
+                bump: 0,
+                records_origin: !self.has_etcdutl_defaults,
+            },
             token,
             has_former_members,
             lacks_members,

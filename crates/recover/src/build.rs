@@ -259,7 +259,13 @@ pub fn build_member_data(
     let data_dir = folder.join("tree");
     let destination = Destination::Member { name: first, data_dir, wal_dir: None };
     let bump = plan.bump.amount_above(found);
-    let request = RestoreRequest { cluster: cluster.clone(), destination, target, bump };
+    let request = RestoreRequest {
+        cluster: cluster.clone(),
+        destination,
+        target,
+        bump,
+        records_origin: true,
+    };
     let Restored { revision, target, .. } = point.restore(&request, on_progress, is_interrupted)?;
 
     let db = folder.join(DB);

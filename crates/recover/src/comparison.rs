@@ -182,6 +182,9 @@ fn advice_lines(
 fn recommend_source(plan: &RecoveryPlan, best: &SurvivingData) -> String {
     let (label, backup) = (&best.label, &plan.backup);
     let flag = format!("to use {label}'s data instead of the backup: --from-member {label}");
+    if backup.precedes_loss {
+        return "Recommended: the backup, which is from before etcd lost its data".to_owned();
+    }
     let (Some(held), Some(of_backup)) = (best.held.greatest_revision(), backup.revision) else {
         return compare_times(best, backup, &flag);
     };

@@ -4,14 +4,14 @@
 //! | the revisions | what they tell |
 //! | --- | --- |
 //! | are of one cluster | which data are newer, and by how much |
-//! | [`BUMP_AUTO`] apart or more | that the cluster was recovered in between, which has raised them: the greater is newer, but not by how much |
+//! | are a revision bump apart | that the cluster was recovered in between, which has raised them: the greater is newer, but not by how much |
 //! | are of clusters without a common member | nothing: they are different clusters, or one was created anew since |
 //! | are of data that list no members | nothing that is certain |
 //!
 //! The id of a member is computed from its URLs and the cluster's token. Each recovery has a new token, and thus new member ids.
 
 use etcd_schema::{Member, MemberId, Meta, RevisionKey, bucket};
-use restore::BUMP_AUTO;
+use repository::lineage::{Observation, Relation, relate};
 use snapshot::SnapshotError;
 use std::{collections::BTreeSet, fs::File, path::Path};
 use units::Revision;
@@ -90,19 +90,20 @@ impl DataLineage {
 
     /// Finds out whether the revisions of two sets of data can be compared.
     pub(crate) fn relation_to(&self, other: &Self) -> LineageRelation {
-        let revisions = self.revision.zip(other.revision);
-        let distance = revisions.map_or(0, |(ours, theirs)| ours.0.abs_diff(theirs.0));
-        // Members in common do not exclude a recovery, as a person who restores by hand may reuse the old token.
-        if distance >= BUMP_AUTO {
-            return LineageRelation::Recovered;
-        }
-        match (self.members.is_empty() || other.members.is_empty(), &self.members & &other.members)
-        {
-            (true, _) => LineageRelation::Unknown,
-            (false, common) if common.is_empty() => LineageRelation::OtherCluster,
-            // After a rollback, each write to the original cluster shortens the distance.
-            (false, _) if distance >= BUMP_AUTO / 2 => LineageRelation::Recovered,
-            (false, _) => LineageRelation::SameCluster,
+        let ids = |data: &Self| Vec::from_iter(data.members.iter().map(ToString::to_string));
+        let (ours, theirs) = (ids(self), ids(other));
+        // Either may be the later one, and without both revisions only the members count.
+        let (first, second) = self.revision.zip(other.revision).unwrap_or_default();
+        let [earlier, later] =
+            [(first.min(second), &ours), (first.max(second), &theirs)].map(|(revision, ids)| {
+                let members = ids.iter().map(String::as_str).collect();
+                Observation { revision, members, ..Observation::default() }
+            });
+        match relate(&earlier, &later, None).0 {
+            Relation::Continues => LineageRelation::SameCluster,
+            Relation::Restored => LineageRelation::Recovered,
+            Relation::AnotherCluster => LineageRelation::OtherCluster,
+            Relation::Reset | Relation::RolledBack | Relation::Unknown => LineageRelation::Unknown,
         }
     }
 }

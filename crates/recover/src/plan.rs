@@ -125,6 +125,9 @@ pub struct ChosenBackup {
     /// cluster, even if an earlier recovery has given the backup other member IDs.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_of_these_hosts: bool,
+    /// Whether the repository records a loss of data after this point.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub precedes_loss: bool,
     /// The number of keys as text, with the last good point if most keys were lost.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub keys: Option<String>,
@@ -201,7 +204,9 @@ impl ChosenBackup {
 
     /// The revision and the cluster of the backup, to compare it with other data.
     pub(crate) fn lineage(&self) -> DataLineage {
-        DataLineage { revision: self.revision, members: self.members.clone() }
+        // An emptied etcd keeps its member IDs, so they no longer show that revisions are comparable.
+        let members = if self.precedes_loss { BTreeSet::new() } else { self.members.clone() };
+        DataLineage { revision: self.revision, members }
     }
 }
 
@@ -431,6 +436,7 @@ hosts:
                 recorded: None,
                 highest: None,
                 is_before_point: false,
+                precedes_loss: false,
                 is_of_these_hosts: false,
                 keys: None,
                 undone: Vec::new(),

@@ -4,9 +4,8 @@
 //!   <cluster>/anew/000…12-2026…Z.json    {"format":1,"id":"000…12-2026…Z","by":…,"at":…}
 //! ```
 //!
-//! An etcd that came back empty under the same cluster id looks like old data that were saved late; see
-//! [`listing::order`](crate::listing::order). Only a person can tell, and this is where it is written down. The name says
-//! all that the order needs, so a note is never read, and it holds when the backup itself is gone.
+//! A note confirms that the [losses](crate::lineage) up to that backup were intended. Its name has
+//! all that is needed, so it is never read, and it holds when the backup itself is gone.
 
 use crate::{
     BackupId, ClusterName,
@@ -26,8 +25,8 @@ struct AnewNote {
 }
 
 impl Repository {
-    /// Whether a backup can be the first after a reset: an earlier backup or history has a higher
-    /// revision, another cluster has backups or history under the name, or a reset or rollback is already known there.
+    /// Whether there is anything to confirm at a backup: a loss precedes it, an earlier backup or history
+    /// has a higher revision, another cluster has backups or history under the name, or a reset or rollback is already known there.
     pub async fn may_follow_reset(
         &self,
         listing: &Listing,
@@ -36,15 +35,17 @@ impl Repository {
         let Ok(found) = listing.find(&Target::Name(id.to_string()), id.started()) else {
             return Ok(false);
         };
-        if found.fallen.is_some()
+        if found.fallen.as_ref().is_some_and(|fallen| fallen.loss.is_none())
             || listing.began_anew.contains(&id)
-            || listing.rollbacks.contains(&id)
+            || listing.lineage.rollbacks.contains(&id)
             || listing.find_shared_name(None).is_some()
         {
             return Ok(true);
         }
         let (manifest, history) = (&found.backup.manifest, self.history(&listing.cluster).await?);
-        if history.find_shared_timeline(listing).is_some()
+        let losses = history.losses(listing);
+        if losses.list_held(Timestamp::now()).any(|loss| loss.after.time <= manifest.position())
+            || history.find_shared_timeline(listing).is_some()
             || !history.list_overlapping(listing, manifest.started).is_empty()
         {
             return Ok(true);

@@ -11,6 +11,7 @@ use crate::{
     BackupId, ClusterName,
     history::GUARD_PIN,
     layout::backup_folder,
+    lineage::Loss,
     manifest::manifest_generation,
     repository::{FORMAT, Repository, RepositoryError, create_json, delete_existing, read_json},
 };
@@ -53,12 +54,16 @@ pub struct Pin {
     pub by: Option<String>,
     /// When it was set.
     pub at: Timestamp,
+    /// The loss that it holds a backup for. An earlier release drops that from the manifests when it
+    /// rekeys them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub loss: Option<Loss>,
 }
 
 impl Pin {
     /// A pin on that backup.
     pub fn new(id: BackupId, note: Option<String>, by: Option<String>, at: Timestamp) -> Self {
-        Self { format: FORMAT, id, note, by, at }
+        Self { format: FORMAT, id, note, by, at, loss: None }
     }
 }
 
@@ -72,6 +77,11 @@ pub struct Pins {
 }
 
 impl Pins {
+    /// The losses that backups are pinned for.
+    pub(crate) fn list_losses(&self) -> Vec<Loss> {
+        self.pins.iter().filter_map(|(_, pin)| pin.loss.clone()).collect()
+    }
+
     /// Names of the pins on a backup.
     pub fn on(&self, id: BackupId) -> Vec<String> {
         let on = self.pins.iter().filter(|(_, pin)| pin.id == id);

@@ -31,6 +31,7 @@ pub mod history;
 pub mod keep;
 pub mod layout;
 pub mod lease;
+pub mod lineage;
 pub mod listing;
 pub mod manifest;
 mod name;

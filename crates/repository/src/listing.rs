@@ -11,6 +11,7 @@ use crate::{
     checks::{CheckRecord, DAMAGED, last_verified},
     keep::Pins,
     layout::backups_folder,
+    lineage::{Annotations, Lineage},
     manifest::{FORMAT, MANIFEST_BYTES_MAX, ManifestContent, ManifestObject, manifest_generation},
     repository::{Repository, RepositoryError},
     retention::{RetentionCandidate, Soundness},
@@ -23,21 +24,17 @@ use stores::{REQUESTS_PARALLEL, StoreError, StoredObject};
 use units::Revision;
 use window::SearchWindow;
 
-mod descent;
 mod files;
 mod find;
 mod index;
 pub mod order;
-pub(crate) mod rollback;
-mod shared_name;
 mod window;
 
-pub(crate) use descent::IN_USE_FOR;
 pub use files::{FoundFiles, find_host_address, is_local};
+pub(crate) use find::latest_start;
 pub use find::{FindError, FoundBackup, Target, UnfitReason};
 pub use order::{FallenRevision, Timeline};
-pub use rollback::is_bump;
-pub use shared_name::SharedName;
+pub use window::NAME_DELAY_MAX;
 
 /// All that lies in the repository for one cluster.
 #[derive(Debug)]
@@ -54,8 +51,8 @@ pub struct Listing {
     pub pins: Pins,
     /// The backups with which the cluster began anew, as somebody has said; they may be gone.
     pub began_anew: Vec<BackupId>,
-    /// The first backup after each rollback. They count like those in `began_anew`.
-    pub rollbacks: Vec<BackupId>,
+    /// Whether the backups continue each other.
+    pub lineage: Lineage,
     /// The records of verifications, oldest first.
     pub checks: Vec<CheckRecord>,
     /// The highest revision of any backup, usable or not. A backup whose manifest was not read
@@ -366,9 +363,10 @@ impl Repository {
             backup.pins = pins.on(backup.id());
             backup.last_check = last_verified.get(&backup.id()).copied();
         }
-        let mut rollbacks = rollback::find_rollbacks(&backups);
-        rollbacks.retain(|id| !began_anew.contains(id));
-        order::sort_newest_first(&mut backups, &[&began_anew[..], &rollbacks].concat());
+        let manifests = backups.iter().map(|backup| &backup.manifest);
+        let annotations = Annotations { confirmed: began_anew.clone(), pinned: pins.list_losses() };
+        let lineage = Lineage::of(manifests, &annotations, Timestamp::now());
+        order::sort_newest_first(&mut backups, &[&began_anew[..], &lineage.restarts].concat());
         orphans.sort_by_key(|orphan| orphan.id);
         unreadable.sort_by_key(|folder| folder.id);
         let cluster = cluster.clone();
@@ -386,7 +384,7 @@ impl Repository {
             unreadable,
             pins,
             began_anew,
-            rollbacks,
+            lineage,
             checks,
             highest_revision,
         })

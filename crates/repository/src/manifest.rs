@@ -18,6 +18,7 @@
 
 use crate::{
     layout::object_path,
+    lineage::{DataProfile, LineageRecord},
     name::{BackupId, ClusterName},
 };
 use codec::{ContentDigest, Encoding, ExpectedObject, FRAME_BYTES};
@@ -201,9 +202,12 @@ pub struct Manifest {
     /// The previous backup, if its HashKV shows that this cluster never had its data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub conflicts_with: Option<BackupId>,
-    /// An earlier backup that may be another cluster's. While it exists, a restore reads all manifests.
+    /// An earlier backup that precedes a loss or may be another cluster's. While it exists, a restore reads all manifests.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub other_cluster: Option<BackupId>,
+    /// How it relates to earlier backups. `None` if the writer did not judge that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lineage: Option<LineageRecord>,
     /// What the snapshot and the members say of the cluster.
     pub etcd: Etcd,
     /// The snapshot as a file: what `zstd -d` brings back.
@@ -288,6 +292,9 @@ pub struct Etcd {
     /// earlier releases do not record it, and drop it when they copy or rekey a backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encryption_keys: Option<Vec<NeededKey>>,
+    /// A sample of the keys, without names or values. Earlier releases do not record it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub profile: Option<DataProfile>,
 }
 
 /// A key with which a Kubernetes API server has encrypted values. None of this is secret.

@@ -11,6 +11,7 @@
 //!   ([`abandon_run`](crate::lease::abandon_run)), so a writer that slept all that time cannot commit what is being deleted. What
 //!   closes the door stays for 30 days.
 //! * Objects of generations before the one that counts go, as long as that one is whole.
+//! * The points before [losses](crate::lineage) are pinned before anything is deleted.
 //! * History keeps the backups that it needs, whatever else the policy says.
 //! * What cannot be read stays, and so does everything while a pin cannot be read.
 
@@ -26,10 +27,8 @@ use crate::{
     BackupId, ClusterName,
     history::{HistoryCatalog, OldHistory, RevisionRange, plan_retention},
     lease::read_current_claim,
-    listing::{
-        FallenRevision, ListedBackup, Listing, OrphanFolder, SharedName, rollback::find_rollbacks,
-        total_bytes,
-    },
+    lineage::{Holds, Lineage, SharedName},
+    listing::{FallenRevision, ListedBackup, Listing, OrphanFolder, total_bytes},
     repository::{FORMAT, Repository, RepositoryError, accept_existing, create_json},
     retention::{Policy, RetentionDecision, RetentionReason, decide_all},
 };
@@ -79,6 +78,7 @@ pub struct PrunePlan {
     pub old_history: Vec<StoredObject>,
     /// The revisions of history that can no longer be restored afterwards, with the number of their timeline.
     pub old_revisions: Vec<(u32, RevisionRange)>,
+    holds: Holds,
     history_notes: Vec<String>,
     interim_notes: Vec<String>,
     policy: Policy,
@@ -204,10 +204,18 @@ impl PrunePlan {
         let running = claim.map_err(RepositoryError::from)?.and_then(|claim| claim.run);
         let running = running.map(|run| run.id);
 
+        let mut history = repository.history(&listing.cluster).await?;
+        if let Some(source) = history.unreadable.pop() {
+            return Err(source.into());
+        }
+        let holds = Holds::plan(&mut listing, &mut history, now);
+
         let candidates: Vec<_> = listing.backups.iter().map(ListedBackup::candidate).collect();
         let mut decisions = decide_all(&candidates, now, policy);
-        let fallen = listing.fallen_revision(now);
-        if let Some(fallen) = &fallen {
+        let fallen = listing
+            .describe_loss(&history.losses(&listing))
+            .or_else(|| listing.fallen_revision(now));
+        if let Some(fallen) = fallen.as_ref().filter(|fallen| fallen.loss.is_none()) {
             safeguards::keep_highest(fallen, &mut decisions);
         }
         let shared_name = listing.find_shared_name(options.adopted);
@@ -218,10 +226,6 @@ impl PrunePlan {
         safeguards::keep_host_files(&listing, &mut decisions);
         safeguards::keep_earlier_keys(&listing, &mut decisions);
         safeguards::keep_pinned_files(&listing, &mut decisions);
-        let mut history = repository.history(&listing.cluster).await?;
-        if let Some(source) = history.unreadable.pop() {
-            return Err(source.into());
-        }
         let OldHistory {
             objects: old_history,
             revisions: old_revisions,
@@ -260,6 +264,7 @@ impl PrunePlan {
             over_size,
             old_history,
             old_revisions,
+            holds,
             history_notes,
             interim_notes,
             policy,
@@ -304,6 +309,7 @@ impl PrunePlan {
         // store must be pruned all the same.
         let _ = repository.recreate_history_metadata(&self.listing.cluster, &self.history).await;
         if self.is_empty() {
+            self.holds.store(repository, &self.listing.cluster).await?;
             repository.update_index(&self.listing.cluster, &self.listing.backups, self.now).await;
             return Ok(PruneReport::default());
         }
@@ -338,9 +344,14 @@ impl PrunePlan {
     }
 
     async fn note_gaps(&self, repository: &Repository) -> Result<(), RepositoryError> {
-        for id in &self.listing.rollbacks {
+        let Listing { cluster, lineage, began_anew, .. } = &self.listing;
+        self.holds.store(repository, cluster).await?;
+        // Without the note, earlier releases would take a rollback for a loss once its evidence is
+        // pruned. It would also confirm a real loss, so it waits until none is held.
+        let may_note = self.history.losses(&self.listing).list_held(self.now).next().is_none();
+        for id in lineage.rollbacks.iter().filter(|id| may_note && !began_anew.contains(id)) {
             if !self.defers_note(*id) {
-                repository.write_began_anew(&self.listing.cluster, *id, None, self.now).await?;
+                repository.write_began_anew(cluster, *id, None, self.now).await?;
             }
         }
         write_notes(repository, &self.history_notes).await
@@ -353,11 +364,9 @@ impl PrunePlan {
         let is_open = self.shared_name.is_some_and(|shared| shared.is_concurrent)
             || evidence.iter().any(|id| id.started() <= rollback.started());
         let decided = self.listing.backups.iter().zip(&self.backups);
-        let kept = decided.filter(|(_, planned)| planned.decision.keep).map(|(it, _)| it.clone());
-        is_open
-            && find_rollbacks(&Vec::from_iter(kept))
-                .iter()
-                .any(|id| id.started() >= rollback.started())
+        let kept = decided.filter(|(_, planned)| planned.decision.keep).map(|(it, _)| &it.manifest);
+        let rollbacks = Lineage::of(kept, &self.listing.annotations(), self.now).rollbacks;
+        is_open && rollbacks.iter().any(|id| id.started() >= rollback.started())
     }
 
     /// A backup that others were to be deleted for, and which is not there any more.

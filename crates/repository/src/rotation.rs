@@ -6,10 +6,7 @@
 //! **Invariant:** the order only ranks a host's own recipients. Nothing is ever encrypted to a key
 //! from it, because whoever can write to the store could add one.
 
-use crate::{
-    BackupId, Manifest,
-    listing::{IN_USE_FOR, Listing},
-};
+use crate::{BackupId, Manifest, lineage::IN_USE_FOR, listing::Listing};
 use jiff::Timestamp;
 use std::{
     cmp::{Ordering, Reverse},

@@ -119,11 +119,19 @@ async fn an_etcd_that_came_back_empty_hides_nothing_and_is_hidden_by_nothing() {
     let two = json!({ "keep-last": 2 });
     assert_eq!(after_prune(&place, two.clone()).await, [first, second, before]);
 
-    // By itself, once its revision has passed the old one.
+    // Passing the old revision changes nothing.
     let passed = live(&place, "c", 900, days_ago(5));
-    assert_eq!(newest(&place).await, passed);
-    assert_eq!(list(&place).await.fallen_revision(now()), None);
-    assert_eq!(after_prune(&place, two).await, [second, before, passed]);
+    assert_eq!(after_prune(&place, json!({ "keep-last": 1 })).await, [first, before, passed]);
+    assert_eq!(newest(&place).await, before);
+    let listing = list(&place).await;
+    assert_eq!(listing.fallen_revision(now()).unwrap().highest, before);
+    // Earlier releases respect these pins.
+    let pinned = || async { Vec::from_iter(list(&place).await.pins.pins.iter().map(|it| it.1.id)) };
+    assert_eq!(pinned().await, [first, before]);
+
+    place.repository.note_began_anew(&place.cluster, first, None, now()).await.unwrap();
+    assert_eq!(after_prune(&place, json!({ "keep-last": 1 })).await, [passed]);
+    assert_eq!(pinned().await, []);
 }
 
 #[tokio::test]
@@ -139,7 +147,7 @@ async fn an_empty_etcd_with_an_id_of_its_own_does_not_push_out_what_was_there_be
     let one = json!({ "keep-last": 1 });
     assert_eq!(after_prune(&place, one.clone()).await, [empty, before]);
     let second = live(&place, "d", 9, days_ago(2));
-    assert_eq!(after_prune(&place, one.clone()).await, [second, before]);
+    assert_eq!(after_prune(&place, one.clone()).await, [empty, second, before]);
 
     place.repository.note_began_anew(&place.cluster, second, None, now()).await.unwrap();
     assert_eq!(list(&place).await.fallen_revision(now()), None);

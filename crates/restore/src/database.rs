@@ -4,7 +4,8 @@
 //!   bucket                       what becomes of it
 //!   key                          copied; with a bump, one marker record is added at the end
 //!   lease, auth*, unknown ones   copied
-//!   meta                         consistent_index, term, confState of the new raft log; compaction kept
+//!   meta                         consistent_index, term, confState of the new raft log; compaction kept;
+//!                                the origin of the restore, if requested
 //!   members                      the new members
 //!   members_removed, alarm       emptied
 //!   cluster                      clusterVersion kept if the target knows it, the rest dropped
@@ -53,6 +54,8 @@ pub(crate) struct Rewrite<'a> {
     pub(crate) cluster: Option<(&'a RestoredCluster, TargetVersion)>,
     /// The revision to raise the store to and mark compacted.
     pub(crate) bump_to: Option<i64>,
+    /// The source's revision, if the result records that it was restored from there.
+    pub(crate) origin: Option<i64>,
 }
 
 /// Why the `db` could not be built.
@@ -289,6 +292,9 @@ impl Rewrite<'_> {
         }
         if let Some(main) = self.bump_to {
             set(Meta::SCHEDULED_COMPACT, RecordRevision { main, sub: 0 }.encode().to_vec());
+        }
+        if let Some(from) = self.origin {
+            set(Meta::RESTORE, [from, self.bump_to.unwrap_or(from)].map(i64::to_be_bytes).concat());
         }
         Ok(rows.iter().try_for_each(|(key, value)| sink.put(key, value))?)
     }

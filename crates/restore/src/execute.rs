@@ -188,6 +188,7 @@ impl RestorePlan<'_> {
         Rewrite {
             cluster: Some((&self.cluster, self.target.database_form())),
             bump_to: self.bump_to.map(|revision| revision.0),
+            origin: self.records_origin.then(|| self.source.survey().revision().0),
         }
     }
 

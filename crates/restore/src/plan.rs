@@ -53,6 +53,7 @@ pub struct RestorePlan<'s> {
     pub(crate) destination: Destination,
     pub(crate) target: TargetVersion,
     pub(crate) bump_to: Option<Revision>,
+    pub(crate) records_origin: bool,
 }
 
 impl<'s> RestorePlan<'s> {
@@ -77,7 +78,14 @@ impl<'s> RestorePlan<'s> {
         let revision = source.survey().revision();
         let bump_to = raised(revision, bump)?;
         let bump_to = (bump > 0).then_some(bump_to);
-        Ok(Self { source, cluster, destination, target, bump_to })
+        Ok(Self { source, cluster, destination, target, bump_to, records_origin: false })
+    }
+
+    /// Sets whether the database records this restore, so that a backup can tell it from an old
+    /// disk that came back. Clients do not see the record. etcdutl writes none.
+    #[must_use]
+    pub fn recording_origin(self, records_origin: bool) -> Self {
+        Self { records_origin, ..self }
     }
 
     /// The new cluster.

@@ -95,8 +95,7 @@ pub(crate) fn render(
 #
 {usage}
 #
-# If etcd has restarted with no data, first run `systemctl stop lifeboat` on every host. The latest
-# point may then be empty too: pass --at with a time before the loss.
+# If etcd has restarted with no data, this restores the last point before that.
 
 lifeboat recover run --sheet --backup {url} --cluster {}{identity}{platform} \"$@\"
 ",

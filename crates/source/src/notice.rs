@@ -20,7 +20,7 @@ pub enum Notice {
     Doubt(String),
     /// The requested point is not stored, so this earlier revision is used.
     Inexact(Revision),
-    /// Time and revision disagree on which backup is the latest.
+    /// The latest backup does not have the latest data.
     Fallen(FallenRevision),
     /// The member that the backup was taken from may not have had the latest data.
     StaleMember(SourceDoubt),

@@ -19,6 +19,8 @@ pub struct RestoreRequest {
     pub target: Option<TargetVersion>,
     /// What to add to the revision; 0 keeps it.
     pub bump: u64,
+    /// Whether the database records the restore. Only the replacement for etcdutl omits that.
+    pub records_origin: bool,
 }
 
 /// The result of a restore or a dry run.
@@ -78,9 +80,10 @@ impl CheckedPoint {
         &self,
         request: &RestoreRequest,
     ) -> Result<(RestorePlan<'_>, TargetVersion), RestoreError> {
-        let RestoreRequest { cluster, destination, target, bump } = request.clone();
+        let RestoreRequest { cluster, destination, target, bump, records_origin } = request.clone();
         let target = target.map_or_else(|| self.default_target(), Ok)?;
-        Ok((RestorePlan::new(&self.snapshot, cluster, destination, target, bump)?, target))
+        let plan = RestorePlan::new(&self.snapshot, cluster, destination, target, bump)?;
+        Ok((plan.recording_origin(records_origin), target))
     }
 
     /// The version that the repository records, or else the one in the snapshot.

@@ -232,6 +232,7 @@ async fn losing_over_half_of_the_keys_of_the_last_seven_days_names_the_last_good
     ] {
         for (manifest, count) in backups.iter_mut().zip(counts) {
             manifest.etcd.live_keys = count;
+            manifest.etcd.profile.as_mut().unwrap().leased_keys = 0;
             let path = site.path("plain").join(manifest.path());
             fs::write(path, serde_json::to_vec(manifest).unwrap()).unwrap();
         }

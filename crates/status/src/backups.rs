@@ -2,11 +2,11 @@
 
 use crate::{Expectations, Finding, FindingKind};
 use advice::{Explain, FailureKind, advise};
-use history::KeyLoss;
 use jiff::{SignedDuration, Timestamp};
 use repository::{
     BackupId, Newness,
-    listing::{ListedBackup, Listing, UnfitReason},
+    lineage::Losses,
+    listing::{ListedBackup, Listing, NAME_DELAY_MAX, UnfitReason},
     retention::{Policy, RetentionCandidate, Soundness, decide_all},
 };
 use std::collections::BTreeSet;
@@ -94,18 +94,22 @@ pub(crate) fn check_vanished(
         return None;
     }
     // Names have all that the rules need. As history bases, they get the weakest claim to be kept.
-    let assume = |id: &BackupId| RetentionCandidate {
-        newness: Newness {
-            dated: id.started(),
-            revision: Revision::UNSET.checked_add(id.at_least()).unwrap_or_default(),
-            is_undoubted: true,
-            started: id.started(),
-            id: *id,
-        },
-        bytes: 0,
-        soundness: Soundness::Verified,
-        pins: Vec::new(),
-        is_history_base: true,
+    // A name can be later than its backup, so each also counts as older than any backup that has
+    // at least its revision.
+    let assume = |id: &BackupId| {
+        let revision = Revision::UNSET.checked_add(id.at_least()).unwrap_or_default();
+        let as_new = listing.backups.iter().filter(|it| it.manifest.etcd.revision >= revision);
+        let near = as_new
+            .map(|it| it.manifest.started)
+            .filter(|it| id.started().duration_since(*it) <= NAME_DELAY_MAX);
+        let started = near.fold(id.started(), Ord::min) - SignedDuration::from_nanos(1);
+        RetentionCandidate {
+            newness: Newness { dated: started, revision, is_undoubted: true, started, id: *id },
+            bytes: 0,
+            soundness: Soundness::Verified,
+            pins: Vec::new(),
+            is_history_base: true,
+        }
     };
     let candidates: Vec<_> = listing
         .backups
@@ -185,13 +189,17 @@ fn check_state(listing: &Listing, last: &ListedBackup) -> Option<Finding> {
 
 /// Warns if most keys are gone. It is not a problem, because a deletion or the restore of an
 /// earlier point may be intended.
-pub(crate) fn check_keys(listing: &Listing, last: &ListedBackup) -> Option<Finding> {
-    let keys = last.manifest.etcd.live_keys;
-    let (before, _) = KeyLoss::find_backup_before(listing, &last.manifest, keys)?;
-    let (id, had) = (before.id, before.etcd.live_keys);
-    Some(Finding::warning(
-        FindingKind::KeyLoss,
-        format!("most keys are gone: the last backup has {keys}, down from {had} in {id}"),
-        advise!("if this was not intended, `lifeboat restore --dry-run` finds the last good point"),
-    ))
+pub(crate) fn check_keys(losses: &Losses, last: &ListedBackup, now: Timestamp) -> Option<Finding> {
+    let loss = losses.list_deletions(&last.manifest, now).next()?;
+    Some(Finding::warning(FindingKind::KeyLoss, loss.to_string(), loss.advice(last.id())))
+}
+
+/// Warns the host of the original cluster that the latest backups are of a restored copy.
+pub(crate) fn check_copy(listing: &Listing, expected: &Expectations) -> Option<Finding> {
+    let (moved, host) = (listing.find_moved_cluster(expected.adopted)?, expected.host.as_ref()?);
+    let original = listing.get(moved.original)?;
+    let help =
+        advise!("if the original is still in use, rename the copy, and run `lifeboat backup` here");
+    (original.manifest.host.as_ref() == Some(host))
+        .then(|| Finding::warning(FindingKind::ClusterNameShared, moved.to_string(), help))
 }

@@ -10,6 +10,7 @@ use repository::{
     BackupId, ClusterName, Repository, RepositoryError,
     checks::find_last_success,
     history::{DatedRevision, HistoryCatalog, HistoryStatus, HistorySurveyor, find_latest},
+    lineage::Losses,
     listing::{FallenRevision, Listing, Target},
 };
 use std::cmp::Ordering;
@@ -105,7 +106,7 @@ pub struct Evidence {
     pub superseded_by: Option<BackupId>,
     /// Why the last prunes of this process have failed.
     pub prune_error: Option<String>,
-    /// The backups between which the revision fell. None if only history shows the fall.
+    /// The loss of data, or the backups between which the revision fell.
     pub fallen: Option<FallenRevision>,
     /// The peer URLs in the latest backup that lists several members.
     pub(crate) peer_urls: Vec<String>,
@@ -152,17 +153,18 @@ impl Evidence {
         let last = backups::find_last(listing, now);
         // A record that is dated in the future must not hide that verifications have stopped.
         let past = listing.checks.partition_point(|check| !backups::is_future(check.at, now));
+        let losses = catalog.losses(listing);
         let mut evidence = Self {
             last_backup: last.map(|last| LastBackup::new(&last.manifest)),
             last_verification: find_last_success(&listing.checks[..past]),
             backups: listing.backups.len(),
             stored_bytes: listing.stored_bytes(),
-            fallen: listing.fallen_revision(now),
+            fallen: listing.describe_loss(&losses).or_else(|| listing.fallen_revision(now)),
             peer_urls: list_peer_urls(listing),
             drill: drills.last_drill(),
             last_passed_drill: drills.last_passed.map(|id| id.started),
             since: find_start(facts),
-            latest_point: find_latest_point(facts, now),
+            latest_point: find_latest_point(facts, &losses, now),
             findings: backups::check_damage(listing, last),
             ..Self::default()
         };
@@ -177,7 +179,11 @@ impl Evidence {
             .is_some_and(|(host, slot)| last.manifest.supersedes(host, own, slot));
         evidence.superseded_by = is_superseded.then_some(last.id());
         let findings = &mut evidence.findings;
-        let shared = [backups::check_name(listing, expected), history::check_writers(facts)];
+        let shared = [
+            backups::check_name(listing, expected),
+            history::check_writers(facts),
+            backups::check_copy(listing, expected),
+        ];
         findings.extend(shared.into_iter().flatten().min_by_key(|finding| finding.severity));
         let mismatches = [
             keys::check_rotation(listing, is_superseded, expected),
@@ -192,8 +198,7 @@ impl Evidence {
                 fallen.advice(),
             ));
         } else {
-            findings.extend(history::check_revision(catalog, listing, last));
-            findings.extend(backups::check_keys(listing, last));
+            findings.extend(backups::check_keys(&losses, last, now));
             let policy = expected.retention.as_ref();
             findings.extend(policy.and_then(|it| backups::check_vanished(listing, it, now)));
         }
@@ -233,11 +238,17 @@ fn find_start(facts: &ClusterFacts) -> Option<Timestamp> {
 }
 
 /// The end of usable history, or the latest usable backup if that is later.
-fn find_latest_point(facts: &ClusterFacts, now: Timestamp) -> Option<RestorablePoint> {
-    let backup = facts.listing.find(&Target::Newest, now).ok().map(|found| RestorablePoint {
-        time: found.backup.manifest.started,
-        revision: found.backup.manifest.etcd.revision,
-        source: PointSource::Backup,
+fn find_latest_point(
+    facts: &ClusterFacts,
+    losses: &Losses,
+    now: Timestamp,
+) -> Option<RestorablePoint> {
+    let backup = facts.listing.find_with_losses(&Target::Newest, losses, now).ok().map(|found| {
+        RestorablePoint {
+            time: found.backup.manifest.started,
+            revision: found.backup.manifest.etcd.revision,
+            source: PointSource::Backup,
+        }
     });
     let stretches = facts.catalog.stretches(&facts.listing);
     let history = find_latest(&stretches).map(|stretch| RestorablePoint {

@@ -9,8 +9,8 @@ use futures::FutureExt;
 use jiff::{SignedDuration, Timestamp};
 use repository::{
     Repository,
-    history::{HistoryCatalog, HistoryStatus, Hole, Standing, TimelineHistory},
-    listing::{ListedBackup, Listing},
+    history::{HistoryStatus, Hole, TimelineHistory},
+    listing::Listing,
 };
 use std::path::PathBuf;
 use units::ago;
@@ -134,35 +134,6 @@ pub(crate) fn check_capture(evidence: &Evidence) -> Option<Finding> {
             listed.or_else(|| Some(report_behind("history lacks the latest changes".into())))
         }
     }
-}
-
-/// Checks that etcd has not fallen below a revision that only history recorded. `latest` would
-/// restore the data from before the fall, without the writes since.
-pub(crate) fn check_revision(
-    catalog: &HistoryCatalog,
-    listing: &Listing,
-    last: &ListedBackup,
-) -> Option<Finding> {
-    let mut earlier = catalog.stretches(listing);
-    let current = earlier.pop().filter(|current| current.standing == Standing::WentBack)?;
-    earlier.retain(|other| {
-        other.standing != Standing::Abandoned && other.last_base().timeline == last.timeline
-    });
-    let highest = earlier.iter().max_by_key(|other| other.revisions.last)?;
-    let revision = current.revisions.last.max(last.manifest.etcd.revision);
-    (revision < highest.revisions.last).then(|| {
-        let message = format!(
-            "the revision has fallen: it is {revision}, but history recorded {} at {:.0}",
-            highest.revisions.last,
-            highest.until()
-        );
-        let help = advise!(
-            "check whether etcd lost data, and restore `latest` if so; if the cluster was restored \
-             or reinitialised on purpose, run `lifeboat prune --first-after-reset {}`"
-        );
-        let first_base = current.bases[0].id().to_string();
-        Finding::problem(FindingKind::RevisionFell, message, help.about(first_base))
-    })
 }
 
 /// Checks that history can be restored up to the present.

@@ -191,9 +191,9 @@ pub enum FindingKind {
     IncludeMissing,
     /// Included files have changed since this host's last backup.
     IncludeChanged,
-    /// The revision is lower than in an earlier backup or in earlier history.
+    /// etcd has lost data, or the last backup has older data than an earlier one.
     RevisionFell,
-    /// The last backup has fewer than half of the keys of an earlier one.
+    /// Most keys were deleted.
     KeyLoss,
     /// Scheduled verifications did not succeed.
     VerificationOverdue,

@@ -184,7 +184,7 @@ async fn a_backup_is_stale_after_two_intervals_or_the_configured_time() {
 #[tokio::test]
 async fn a_backup_from_the_future_does_not_hide_staleness() {
     let stored = Stored::new().await;
-    stored.backup(10, -30 * DAY);
+    stored.backup(10, -36_500 * DAY);
     assert_eq!(stored.findings(PLAIN).await, ["backup_stale"]);
     stored.backup(20, DAY);
     assert_eq!(stored.findings(PLAIN).await, ["backup_stale"]);
@@ -485,7 +485,7 @@ async fn a_restored_cluster_is_protected_on_its_new_timeline() {
 }
 
 #[tokio::test]
-async fn a_revision_below_recorded_history_is_a_problem_until_it_is_acknowledged_or_passed() {
+async fn a_revision_below_recorded_history_is_a_problem_until_it_is_acknowledged() {
     for remedy in ["acknowledge", "record", "back up"] {
         let stored = Stored::new().await;
         stored.backup(10, HOUR);
@@ -495,8 +495,11 @@ async fn a_revision_below_recorded_history_is_a_problem_until_it_is_acknowledged
         let status = stored.status(HISTORY).await;
         assert_eq!(names(&status), ["revision_fell"]);
         let finding = &status.attention[0];
-        assert!(finding.message.contains("it is 18, but history recorded 100"), "{finding:?}");
-        assert!(format!("{finding:?}").contains(&base.to_string()), "{finding:?}");
+        assert!(finding.message.contains("has fallen from 100 to 15"), "{finding:?}");
+        assert!(
+            format!("{finding:?}").contains(base.to_string().trim_start_matches('0')),
+            "{finding:?}"
+        );
         match remedy {
             "acknowledge" => {
                 let prod = "prod".parse().unwrap();
@@ -505,18 +508,20 @@ async fn a_revision_below_recorded_history_is_a_problem_until_it_is_acknowledged
             "record" => stored.segment(timeline, [18, 100], [1, 0]),
             _ => _ = stored.backup(100, 0),
         }
-        assert_eq!(stored.findings(HISTORY).await, OK, "{remedy}");
+        assert_eq!(stored.findings(HISTORY).await.is_empty(), remedy == "acknowledge", "{remedy}");
     }
 }
 
 #[tokio::test]
-async fn keys_are_compared_with_seven_days_of_backups_or_the_previous_one() {
+async fn a_mass_deletion_is_reported_for_45_days_or_until_the_keys_are_back() {
     for (earlier, keys, is_lost) in [
         (&[(HOUR, 100)][..], 50, false),
         (&[(HOUR, 100)], 49, true),
         (&[(30 * DAY, 100)], 49, true),
         (&[(7 * DAY, 100), (HOUR, 49)], 49, true),
-        (&[(7 * DAY + 1, 100), (HOUR, 49)], 49, false),
+        (&[(46 * DAY, 100), (45 * DAY, 49)], 49, true),
+        (&[(46 * DAY, 100), (45 * DAY + 1, 49)], 49, false),
+        (&[(9 * DAY, 100), (DAY, 70)], 40, false),
         (&[(3 * DAY, 100), (2 * DAY, 70), (DAY, 55)], 40, true),
         (&[(DAY, 100), (HOUR, 1)], 100, false),
     ] {

@@ -19,7 +19,8 @@ use repository::{
     Manifest,
     layout::object_path,
     lease::{LeaseError, this_host},
-    listing::{SharedName, find_host_address},
+    lineage::{Observation, Relation, relate},
+    listing::find_host_address,
     manifest::{
         self, Compression, Encryption, FIRST_GENERATION, FORMAT, HashKvCheck, IncludedFiles,
         ManifestObject, ObjectKind, object_name,
@@ -262,6 +263,7 @@ impl Delivery<'_, '_> {
             previous: None,
             conflicts_with: None,
             other_cluster: None,
+            lineage: None,
             etcd,
             db: db.content,
             object: object(ObjectKind::Db, db.stored),
@@ -285,30 +287,29 @@ impl Delivery<'_, '_> {
         tokio::time::timeout(DNS_TIMEOUT, finding).await.ok()?.ok()?
     }
 
-    /// Records the previous backup, and passes on any sign of another cluster under this name.
+    /// Records the previous backup, and how this one relates to it.
     async fn link_to_previous(&self, manifest: &mut Manifest) {
-        manifest.previous = self.writer.lease.last_backup().await;
-        let Some(id) = manifest.previous else { return };
-        let folder = object_path(&manifest.cluster, id, "");
-        let Ok(Some(previous)) = newest::read_manifest(&self.writer.target.store, &folder).await
-        else {
-            return;
-        };
-        if self.compare_data(manifest, &previous).await == Some(false) {
-            manifest.conflicts_with = Some(id);
+        let TargetWriter { target, repository, lease, .. } = self.writer;
+        manifest.previous = lease.last_backup().await;
+        let (mut previous, mut same_hash) = (None, None);
+        if let Some(id) = manifest.previous {
+            let folder = object_path(&manifest.cluster, id, "");
+            previous = newest::read_manifest(&target.store, &folder).await.ok().flatten();
         }
-        // Lines of descent that alternate always include a step back or a conflict.
-        let is_suspect = manifest.etcd.revision < previous.etcd.revision
-            || manifest.conflicts_with.is_some()
-            || SharedName::find([&*previous, &*manifest]).is_some();
-        manifest.other_cluster = is_suspect.then_some(id).or(previous.other_cluster);
+        if let Some(previous) = &previous {
+            same_hash = self.compare_data(manifest, previous).await;
+        }
+        manifest.conflicts_with = manifest.previous.filter(|_| same_hash == Some(false));
+        Box::pin(repository.record_lineage(manifest, previous.as_deref(), same_hash)).await;
     }
 
     /// Whether the cluster had the previous backup's data. `None` if the manifests already show that
     /// it did not, or if a cheap HashKV cannot show it.
     async fn compare_data(&self, manifest: &Manifest, previous: &Manifest) -> Option<bool> {
         let (own, earlier) = (&manifest.etcd.hash_kv, &previous.etcd.hash_kv);
-        let is_comparable = manifest.may_continue(previous)
+        let [before, after] =
+            [previous, manifest].map(|it| Observation { profile: None, ..Observation::of(it) });
+        let is_comparable = relate(&before, &after, Some(true)).0 == Relation::Continues
             && own.check == Some(HashKvCheck::Full)
             && own.compact_revision == earlier.compact_revision
             && own.differed.is_empty()

@@ -23,6 +23,7 @@ use jiff::Timestamp;
 use repository::{
     BackupId, ClusterName, Manifest, Repository,
     lease::{BackupRun, LeaseError, WriterLease},
+    listing::Listing,
     prune::{PruneError, PruneOptions, PrunePlan, PruneReport},
     retention::Policy,
 };
@@ -63,12 +64,15 @@ impl<'j> TargetRun<'_, 'j> {
         let (cluster, now) = (&self.job.cluster, self.job.options.clock.now());
         match &made {
             // A capture reports neither warning, and each takes many requests.
-            Ok((repository, _)) if self.job.options.history_base => {
-                repository.refresh_index(cluster, now).await;
+            Ok((repository, manifest)) if self.job.options.history_base => {
+                futures::join!(
+                    self.hold_losses(repository, manifest),
+                    repository.refresh_index(cluster, now)
+                );
             }
             Ok((repository, manifest)) => {
                 futures::join!(
-                    self.warn_if_revision_fell(repository),
+                    self.warn_of_lost_data(repository, manifest),
                     self.warn_if_name_is_doubtful(repository, manifest),
                     repository.refresh_index(cluster, now)
                 );
@@ -83,11 +87,26 @@ impl<'j> TargetRun<'_, 'j> {
         made.map(|(_, manifest)| manifest)
     }
 
-    /// An etcd's revision only rises. If it fell, the cluster began anew, or this is an old copy of its data. That this
-    /// cannot be seen, as the credentials allow to write only, is no failure.
-    async fn warn_if_revision_fell(&self, repository: &Repository) {
+    /// Pins the points before the losses that the manifest records, and returns the listing. If that
+    /// fails, the next backup or prune does it.
+    async fn hold_losses(&self, repository: &Repository, manifest: &Manifest) -> Option<Listing> {
+        let (cluster, now) = (&self.job.cluster, self.job.options.clock.now());
+        manifest.lineage.as_ref().filter(|record| !record.losses().is_empty())?;
+        let listing = repository.backups_by_index(cluster).await.ok()?;
+        if listing.lacks_loss_pins(now) {
+            let _ = Box::pin(repository.hold_losses(cluster, now)).await;
+        }
+        Some(listing)
+    }
+
+    /// Credentials that allow only writing cannot show a loss. That is not a failure.
+    async fn warn_of_lost_data(&self, repository: &Repository, manifest: &Manifest) {
         let now = self.job.options.clock.now();
-        if let Ok(Some(fallen)) = repository.fallen_revision(&self.job.cluster, now).await {
+        let fallen = match self.hold_losses(repository, manifest).await {
+            Some(listing) => listing.fallen_revision(now),
+            None => repository.fallen_revision(&self.job.cluster, now).await.ok().flatten(),
+        };
+        if let Some(fallen) = fallen {
             self.watcher.tell(Event::RevisionFell { repository: self.index, fallen });
         }
     }

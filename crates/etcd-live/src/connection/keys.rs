@@ -175,6 +175,21 @@ impl Connection {
         Ok(self.read(request, usize::MAX).await?.kvs.pop().map(LiveKey::from))
     }
 
+    /// Counts all keys at a revision.
+    pub async fn count_keys(&self, revision: Revision) -> Result<u64, LiveError> {
+        let (KeyRange { start: key, end: range_end }, revision) =
+            (KeyRange::prefix(b""), revision.0);
+        let request = RangeRequest {
+            key,
+            range_end,
+            limit: 1,
+            revision,
+            serializable: false,
+            keys_only: true,
+        };
+        Ok(self.read(request, usize::MAX).await?.count.unsigned_abs())
+    }
+
     /// Prepares a linearizable read of a range. Nothing is sent before [`KeyPages::next`].
     pub fn read_range(&self, range: KeyRange) -> KeyPages {
         KeyPages {

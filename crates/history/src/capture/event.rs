@@ -58,6 +58,8 @@ pub enum CaptureEvent {
     Hole(RevisionRange),
     Filled(RevisionRange),
     MarkerMissing,
+    /// Most of the keys that the cluster had at this point were deleted.
+    MassDeletion(crate::KeyCount),
     AuthChanged,
     AuthCheckLimited,
     ClockStepped(jiff::SignedDuration),
@@ -119,6 +121,8 @@ pub enum CaptureActivity {
     Merge,
     #[strum(to_string = "recreate deleted history metadata")]
     Recreate,
+    #[strum(to_string = "keep the point before a mass deletion")]
+    MarkDeletion,
 }
 
 impl CaptureEvent {
@@ -138,6 +142,7 @@ impl CaptureEvent {
             | Self::Hole(_)
             | Self::MarkerMissing
             | Self::AuthCheckLimited
+            | Self::MassDeletion(_)
             | Self::ClockStepped(_)
             | Self::NoCachedHashes { .. }
             | Self::Failed { .. } => true,
@@ -237,6 +242,10 @@ impl fmt::Display for CaptureEvent {
                 )
             ),
             Self::MarkerMissing => f.write_str(repository::layout::MARKER_MISSING),
+            Self::MassDeletion(crate::KeyCount { revision, keys }) => write!(
+                f,
+                "most of the {keys} keys were deleted after revision {revision}; that point is kept"
+            ),
             Self::AuthChanged => write!(f, "users or roles have changed"),
             Self::UsingCachedHashes => write!(
                 f,

@@ -3,7 +3,7 @@
 use super::{
     CaptureActivity, CaptureEvent,
     clock::{CaptureClock, ClockChange, ClockReading},
-    recording::{Observation, Recording, RecordingEnd},
+    recording::{Divergence, Observation, Recording, RecordingEnd},
 };
 use crate::{
     BlockDraft, HistoryError, RevisionChanges, run_blocking,
@@ -139,16 +139,22 @@ impl<'r> Recorder<'r> {
     async fn take(
         &mut self,
         observation: Observation,
-    ) -> Result<ControlFlow<String>, HistoryError> {
+    ) -> Result<ControlFlow<Divergence>, HistoryError> {
         self.check_clock().await?;
         match observation {
             Observation::Revisions(revisions, received) => {
                 let (received, has_revisions) = (self.clock.date(received), !revisions.is_empty());
                 for (revision, changes) in revisions {
                     if !self.agrees_with_past(revision, &changes) {
-                        return Ok(ControlFlow::Break(format!(
+                        let reason = format!(
                             "the cluster's revision {revision} differs from the recorded one"
-                        )));
+                        );
+                        // At any later revision, two members disagree with each other.
+                        let is_past = revision == self.joint.0 && self.joint.1 != 0;
+                        return Ok(ControlFlow::Break(match is_past {
+                            true => Divergence::rolled_back(reason),
+                            false => reason.into(),
+                        }));
                     }
                     self.add_revision(revision, changes, received).await?;
                 }
@@ -294,6 +300,7 @@ impl<'r> Recorder<'r> {
             let bound = received.checked_sub(DELAY_MAX + SignedDuration::from_millis(1));
             self.draft.index.caught_up = self.draft.index.caught_up.min(bound.unwrap_or(received));
         }
+        self.recording.deletions.observe(revision, &changes);
         self.draft.push(changes, received);
         self.has_news = true;
         if self.draft.is_full() { self.cut_segment().await } else { Ok(()) }
@@ -308,6 +315,7 @@ impl<'r> Recorder<'r> {
         self.draft.extend_until(self.clock.date(Instant::now().into_std()));
         self.cut_segment().await?;
         self.recording.hole_end.set(last);
+        self.recording.deletions.reset();
         self.ask_for_base(CaptureEvent::Hole(hole));
         Ok(())
     }

@@ -1,12 +1,14 @@
 //! The capture of one timeline: what its parts share, and what they tell the recorder.
 
-use super::{Capture, CaptureActivity, recorder::Recorder, resume::RecordingStart};
+use super::{
+    Capture, CaptureActivity, deletions::DeletionWatch, recorder::Recorder, resume::RecordingStart,
+};
 use crate::{Checkpoint, ClusterState, RevisionChanges};
 use etcd_live::Connection;
 use etcd_schema::{ClusterId, MemberId};
 use futures::{FutureExt, StreamExt, future::LocalBoxFuture, stream::FuturesUnordered};
 use jiff::Timestamp;
-use repository::history::TimelineId;
+use repository::{history::TimelineId, lineage::Relation};
 use std::{
     cell::{Cell, RefCell},
     collections::BTreeMap,
@@ -31,12 +33,33 @@ pub(super) enum Observation {
     AuthFingerprint(u32),
 }
 
+/// Why a cluster cannot continue a timeline.
+#[derive(Clone, Debug)]
+pub(super) struct Divergence {
+    /// How it relates to the timeline's end, if the reason shows that.
+    pub(super) relation: Option<Relation>,
+    pub(super) reason: String,
+}
+
+impl Divergence {
+    /// The cluster no longer has changes that were recorded.
+    pub(super) fn rolled_back(reason: String) -> Self {
+        Self { relation: Some(Relation::RolledBack), reason }
+    }
+}
+
+impl From<String> for Divergence {
+    fn from(reason: String) -> Self {
+        Self { relation: None, reason }
+    }
+}
+
 /// Why a recording is over.
 #[derive(Clone, Debug)]
 pub(super) enum RecordingEnd {
     Stopped,
-    /// The cluster has left the timeline, as this text says.
-    Diverged(String),
+    /// The cluster has left the timeline.
+    Diverged(Divergence),
     /// It has to begin again at what is stored.
     Interrupted,
     /// Another capture has started a later timeline for this cluster ID.
@@ -67,6 +90,7 @@ pub(super) struct Recording<'c> {
     pub(super) has_been_large: Cell<bool>,
     /// Wakes the upkeep.
     pub(super) base_needed: Notify,
+    pub(super) deletions: DeletionWatch,
     observations: mpsc::Sender<Observation>,
     end: watch::Sender<Option<RecordingEnd>>,
 }
@@ -92,6 +116,7 @@ impl<'c> Recording<'c> {
             auth_changed: Cell::new(start.index.auth.changed),
             has_been_large: Cell::new(false),
             base_needed: Notify::new(),
+            deletions: DeletionWatch::default(),
             observations,
             end: watch::Sender::new(None),
         };
@@ -117,6 +142,7 @@ impl<'c> Recording<'c> {
             recording.run_until_end(recording.keep_sampling_cluster()),
             recording.run_until_end(recording.keep_asking_hashes()),
             recording.run_until_end(recording.keep_asking_auth()),
+            recording.run_until_end(recording.keep_marking_deletions()),
             recording.run_until_end(stopping),
             recording.keep_up().map(drop).boxed_local(),
         ]);

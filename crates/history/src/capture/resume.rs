@@ -2,7 +2,7 @@
 
 use super::{
     Capture, CaptureEvent,
-    recording::{Recording, RecordingEnd},
+    recording::{Divergence, Recording, RecordingEnd},
 };
 use crate::{HistoryAccess, HistoryError};
 use advice::{Explain, FailureKind};
@@ -16,6 +16,7 @@ use repository::{
         TimelineStart,
     },
     layout::MARKER,
+    lineage::Relation,
     listing::Listing,
 };
 use std::time::Duration;
@@ -62,7 +63,7 @@ impl Capture<'_> {
     /// `ended` is a timeline that the cluster has left, and how that was seen.
     pub(super) async fn find_start(
         &self,
-        ended: Option<&(TimelineId, String)>,
+        ended: Option<&(TimelineId, Divergence)>,
     ) -> Result<RecordingStart, HistoryError> {
         let live = self.ask_cluster().await?;
         self.choose_start(&live, self.read_spool_end()?, ended).await
@@ -94,7 +95,7 @@ impl Capture<'_> {
         &self,
         live: &LiveState,
         spooled: Option<BlockIndex>,
-        ended: Option<&(TimelineId, String)>,
+        ended: Option<&(TimelineId, Divergence)>,
     ) -> Result<RecordingStart, HistoryError> {
         // A disk that is not mounted looks like a repository that is gone.
         let is_outage = |error: &HistoryError| {
@@ -147,7 +148,7 @@ impl Capture<'_> {
         &self,
         live: &LiveState,
         spooled: Option<&BlockIndex>,
-        ended: Option<&(TimelineId, String)>,
+        ended: Option<&(TimelineId, Divergence)>,
     ) -> Result<BlockIndex, HistoryError> {
         let access = self.open_or_create_history(live.time).await?;
         self.guard(&access.repository).await?;
@@ -158,20 +159,25 @@ impl Capture<'_> {
         }
         loop {
             let (catalog, listing) = access.list().await?;
-            let reason =
+            let divergence: Divergence =
                 match (catalog.timeline_of_cluster(&live.header.cluster_id.to_string()), ended) {
-                    (None, _) if catalog.timelines.is_empty() => "the first capture".to_owned(),
+                    (None, _) if catalog.timelines.is_empty() => {
+                        "the first capture".to_owned().into()
+                    }
                     (None, _) if !catalog.undescribed.is_empty() => {
                         "the description and base backups of the previous timeline were deleted"
                             .to_owned()
+                            .into()
                     }
-                    (None, _) => format!("the cluster has the new id {}", live.header.cluster_id),
+                    (None, _) => {
+                        format!("the cluster has the new id {}", live.header.cluster_id).into()
+                    }
                     (Some(timeline), _)
                         if catalog
                             .find_confirmation(timeline.start.id, &listing, live.time)
                             .is_some() =>
                     {
-                        "the previous timeline has data from two clusters".to_owned()
+                        "the previous timeline has data from two clusters".to_owned().into()
                     }
                     (Some(timeline), Some((id, reason))) if timeline.start.id == *id => {
                         reason.clone()
@@ -189,7 +195,7 @@ impl Capture<'_> {
                     }
                 };
             if let Some(index) =
-                self.begin_timeline(&access, &catalog, &listing, reason, live).await?
+                self.begin_timeline(&access, &catalog, &listing, divergence, live).await?
             {
                 return Ok(index);
             }
@@ -257,7 +263,7 @@ impl Capture<'_> {
         access: &HistoryAccess,
         catalog: &HistoryCatalog,
         listing: &Listing,
-        reason: String,
+        Divergence { relation, reason }: Divergence,
         live: &LiveState,
     ) -> Result<Option<BlockIndex>, HistoryError> {
         let cluster_id = live.header.cluster_id.to_string();
@@ -282,12 +288,13 @@ impl Capture<'_> {
         let confirmed = catalog
             .timeline_of_cluster(&cluster_id)
             .and_then(|previous| catalog.find_confirmation(previous.start.id, listing, live.time));
-        let start = TimelineStart::new(
+        let mut start = TimelineStart::new(
             catalog.next_number,
             base.map_or(confirmed.unwrap_or(live.time), |base| base.started.min(live.time)),
             cluster_id,
             reason,
         );
+        start.relation = relation;
         if access.repository.begin_timeline(&access.cluster, &start).await? != start {
             return Ok(None);
         }
@@ -307,9 +314,13 @@ impl Recording<'_> {
     ) -> Result<(), LiveError> {
         let (status, recorded) = (connection.status().await?, self.last_revision());
         if lost > recorded && lost.writes_since(recorded) > status.raft_index {
-            self.end(RecordingEnd::Diverged(format!(
+            let reason = format!(
                 "the cluster was restored: its revision was bumped from {recorded} to {lost}"
-            )));
+            );
+            self.end(RecordingEnd::Diverged(Divergence {
+                relation: Some(Relation::Restored),
+                reason,
+            }));
             std::future::pending::<()>().await;
         }
         Ok(())
@@ -338,17 +349,18 @@ impl LiveState {
         base: Option<&Manifest>,
         catalog: &HistoryCatalog,
         listing: &Listing,
-    ) -> Option<String> {
+    ) -> Option<Divergence> {
         if let Some(base) = base
             && self.has_state_of(base).await == Some(false)
         {
-            return Some(format!("the cluster's history differs from that of backup {}", base.id));
+            let reason = format!("the cluster's history differs from that of backup {}", base.id);
+            return Some(Divergence::rolled_back(reason));
         }
         let Some(end) = timeline.last_segment() else {
             let is_left = timeline.start.id.number + 1 < catalog.next_number;
             let id = self.header.cluster_id;
             return (base.is_none() && is_left)
-                .then(|| format!("the cluster has the id {id} of a pruned timeline"));
+                .then(|| format!("the cluster has the id {id} of a pruned timeline").into());
         };
         // After a compaction the watch cannot show that the cluster went back and caught up again.
         let later = listing.backups.iter().map(|backup| &backup.manifest).filter(|backup| {
@@ -359,10 +371,10 @@ impl LiveState {
         });
         let fallen = later.max_by_key(|backup| backup.started)?;
         (self.has_state_of(fallen).await != Some(false)).then(|| {
-            format!(
+            Divergence::rolled_back(format!(
                 "the cluster's revision went back from {} to {} in backup {}",
                 end.revisions.last, fallen.etcd.revision, fallen.id
-            )
+            ))
         })
     }
 

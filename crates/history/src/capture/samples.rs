@@ -185,7 +185,7 @@ impl Recording<'_> {
         }
     }
 
-    fn list_watched(&self) -> Vec<Connection> {
+    pub(super) fn list_watched(&self) -> Vec<Connection> {
         self.watched.borrow().values().cloned().collect()
     }
 }

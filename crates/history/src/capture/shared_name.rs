@@ -8,7 +8,7 @@ use super::{
 use crate::HistoryError;
 use etcd_schema::ClusterId;
 use jiff::Timestamp;
-use repository::listing::SharedName;
+use repository::lineage::SharedName;
 use std::time::Duration;
 use tokio::time::sleep;
 

@@ -408,6 +408,11 @@ impl<'c> Recording<'c> {
         let Some(manifest) = capture.report(CaptureActivity::Base, stored) else {
             return Some(false);
         };
+        if need == BaseNeed::First && self.timeline.number > 1 {
+            // Only history may show that the previous timeline ended with a loss. A prune repeats this.
+            let holding = access.repository.hold_losses(&access.cluster, Timestamp::now());
+            let _ = self.unless_ended(Box::pin(holding)).await;
+        }
         (capture.tell)(CaptureEvent::BaseMade {
             manifest: Box::new(manifest),
             reason: need.describe(),

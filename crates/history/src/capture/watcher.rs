@@ -3,7 +3,7 @@
 use super::{
     Backoff, CaptureActivity, CaptureEvent,
     pace::Pace,
-    recording::{Observation, Recording, RecordingEnd},
+    recording::{Divergence, Observation, Recording, RecordingEnd},
 };
 use crate::{Change, RevisionChanges};
 use etcd_live::{Connection, Endpoint, LiveError, Refusal, WatchBatch, WatchedChange};
@@ -106,10 +106,10 @@ impl Recording<'_> {
         if header.cluster_id != self.cluster_id {
             self.end(RecordingEnd::Interrupted);
         } else if header.revision < recorded {
-            self.end(RecordingEnd::Diverged(format!(
+            self.end(RecordingEnd::Diverged(Divergence::rolled_back(format!(
                 "the cluster's revision went back from {recorded} to {}",
                 header.revision
-            )));
+            ))));
         } else {
             return Ok(header);
         }

@@ -6,6 +6,7 @@ use jiff::Timestamp;
 use repository::{
     BackupId, ClusterName, RepositoryError,
     checks::CheckShare,
+    lineage::Losses,
     listing::{FindError, ListedBackup, Listing, Target},
 };
 use settings::PointChoice;
@@ -155,7 +156,8 @@ fn choose_backup(
     choice: PointChoice,
     now: Timestamp,
 ) -> Result<Option<&ListedBackup>, SelectError> {
-    let (unfit, fit) = match listing.find(&Target::Newest, now) {
+    // The backups after a loss must be verified too.
+    let (unfit, fit) = match listing.find_with_losses(&Target::Newest, &Losses::default(), now) {
         Ok(found) => (found.skipped, Some(found.backup)),
         Err(FindError::NoneFit { skipped, .. }) => (skipped, None),
         Err(_) => (Vec::new(), None),

@@ -5,7 +5,7 @@ use super::{
     encoding::{EncodingArgs, usage},
     events::tell_new_repository,
     history::rewritten::report_copied,
-    list::unreadable_failure,
+    list::{unreadable_failure, warn_fallen},
 };
 use crate::{
     context::CommandContext,
@@ -96,6 +96,9 @@ impl CopyArgs {
             for cluster in self.filter.clusters(&from).await? {
                 let listing = from.backups(&cluster).await?;
                 let ids = select_backups(&listing, &self.targets, |at| self.filter.covers(at))?;
+                if self.targets.contains(&Target::Newest) {
+                    warn_fallen(listing.fallen_revision(Timestamp::now()).as_ref());
+                }
                 // What was asked for by name was found; of all others, none is left out in silence.
                 if self.targets.is_empty() {
                     failure = failure.or(unreadable_failure(&listing));

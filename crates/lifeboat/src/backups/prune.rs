@@ -45,12 +45,12 @@ pub(crate) struct PruneArgs {
     #[arg(long, short = 'n')]
     pub(crate) dry_run: bool,
 
-    /// Record BACKUP as the first after an intended cluster reset; deletes nothing
+    /// Confirm that the data loss before BACKUP was intended; deletes nothing
     ///
     /// Use this when etcd was deliberately restarted empty or from older data, as after `kubeadm
-    /// reset`. Earlier backups have higher revisions, so they would otherwise still count as the
-    /// latest and be restored first. The next prune treats them as older. It also confirms that
-    /// this cluster takes over a name that another cluster has used.
+    /// reset`, or after an intended mass deletion. `latest` then means the current data again, and
+    /// the next prune may delete the last point before the loss. It also confirms that this cluster
+    /// takes over a name that another cluster has used.
     #[arg(
         long = "first-after-reset",
         alias = "began-anew",
@@ -231,7 +231,7 @@ impl PruneArgs {
     }
 }
 
-/// Notes that the cluster began anew with that backup. Only one whose revision has fallen can be meant.
+/// Confirms the changes up to that backup, if there are any.
 async fn begin_anew(
     repository: &Repository,
     clusters: &[ClusterName],
@@ -243,6 +243,14 @@ async fn begin_anew(
     let manifest = &listing.find(target, now)?.backup.manifest;
     let id = manifest.id;
     if !repository.may_follow_reset(&listing, id).await? {
+        if let Some(fallen) = listing.describe_loss(&listing.lineage.losses) {
+            let message = format!("backup {id} is from before the loss: {fallen}");
+            return Err(Failure::new(
+                Exit::Usage,
+                message,
+                crate::report::in_flags(&fallen.advice()),
+            ));
+        }
         return Err(Failure::new(
             Exit::Usage,
             format!(
@@ -253,8 +261,10 @@ async fn begin_anew(
     }
     let by = std::env::var("USER").ok();
     repository.note_began_anew(&cluster, id, by, now).await?;
+    // If this fails, the next prune releases the points before the confirmed losses.
+    let _ = repository.hold_losses(&cluster, now).await;
     output::print_result(&format!(
-        "recorded that {cluster} was reinitialised at {id}; earlier backups now count as older, regardless of revision\n"
+        "confirmed the changes to {cluster} up to {id}; earlier backups now count as older, and may be pruned\n"
     ))?;
     if listing.find_shared_name(None).is_none() {
         return Ok(());

@@ -56,27 +56,18 @@ fn an_unreadable_timeline_fails_a_drill_of_the_latest_point() {
 }
 
 #[test]
-fn an_emptied_etcd_fails_until_it_is_declared_as_reinitialised() {
+fn an_emptied_etcd_is_not_drilled_until_it_is_declared_as_reinitialised() {
     let (mut cluster, site) = Site::start(Etcd::V3_7);
     site.run("backup").ok();
     cluster.stop_all();
     cluster.set_data_aside();
     cluster.start_all();
-    site.run("backup").ok();
-    // Under the same cluster ID, the backup with the higher revision stays the latest.
-    let earlier = site.drill("").ok().stderr_has(&["the revision has fallen"]);
+    let backup = site.run("backup -w json").ok().json()["results"][0]["name"].clone();
+    let earlier = site.drill("").ok().stderr_has(&["was emptied", "the revision has fallen"]);
     assert_eq!(earlier.json()["point"]["keys"], 3);
 
-    let path = site.list("repo/prod/snapshots")[0].join("manifest.json");
-    let mut manifest: serde_json::Value =
-        serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
-    manifest["etcd"]["cluster_id"] = "1234567890abcdef".into();
-    fs::remove_file(&path).unwrap();
-    fs::write(path, manifest.to_string()).unwrap();
-    let run = site.assert_failed(site.drill(""), 1, "other").stderr_has(&["was emptied"]);
-    let backup = run.json()["point"]["backup"].as_str().unwrap().to_owned();
-    site.run(&format!("prune --keep-last 2 --first-after-reset {backup}")).ok();
-    site.drill("").ok();
+    site.run(&format!("prune --first-after-reset {}", backup.as_str().unwrap())).ok();
+    assert_eq!(site.drill("").ok().json()["point"]["backup"], backup);
 }
 
 #[test]

@@ -3,12 +3,13 @@
 //! Each seed runs a random sequence of writes, faults and maintenance (`steps`), records what the
 //! cluster had (`model`), and asks the `lifeboat` binary for points of every kind (`queries`). A
 //! result must be correct, carry a warning, or be refused (`verdict`). See CONTRIBUTING.md for how
-//! to run more seeds. `promise` is a second model, of the protection verdict.
+//! to run more seeds. `losses` follows a loss of data in the same world. `promise` is a second model, of the protection verdict.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod clock;
 mod etcd;
+mod losses;
 mod machine;
 mod model;
 mod promise;
@@ -41,7 +42,7 @@ struct Setup {
 fn no_point_is_silently_wrong() {
     let results = Mutex::new((Tally::default(), 0));
     let failed = run_seeds(SUITE_SEEDS, |setup, seed, is_verbose| {
-        let report = run_seed(setup, seed, is_verbose);
+        let report = run_seed(setup, seed, is_verbose, World::run);
         let (tally, seeds) = &mut *results.lock().unwrap();
         tally.merge(&report.tally);
         *seeds += 1;
@@ -89,11 +90,11 @@ fn run_seeds(default_seeds: &str, passes: impl Fn(&Setup, u64, bool) -> bool + S
 }
 
 /// Runs one seed. If it fails, prints its steps and keeps its repository.
-fn run_seed(setup: &Setup, seed: u64, is_verbose: bool) -> Report {
+fn run_seed(setup: &Setup, seed: u64, is_verbose: bool, run: fn(&mut World, u64)) -> Report {
     let directory = tempfile::tempdir().unwrap();
     let release = Etcd::RELEASES[usize::try_from(seed).unwrap() % Etcd::RELEASES.len()];
     let mut world = World::start(setup, directory.path(), release);
-    if catch_unwind(AssertUnwindSafe(|| world.run(seed))).is_err() {
+    if catch_unwind(AssertUnwindSafe(|| run(&mut world, seed))).is_err() {
         let capture_log = world.capture.as_ref().map(machine::Capture::log);
         world.fail("the run panicked".to_owned(), &capture_log.unwrap_or_default());
     }

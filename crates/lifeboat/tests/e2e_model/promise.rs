@@ -4,6 +4,7 @@
 //! mishaps and cures some of them (`mishaps`), takes each host's verdict, and then recovers on new
 //! hosts (`recovery`). See CONTRIBUTING.md for how to run more seeds.
 
+mod losses;
 mod mishaps;
 mod recovery;
 mod site;
@@ -34,7 +35,7 @@ enum Outcome {
 fn protected_means_that_the_recovery_sheet_works() {
     let (s3, tally) = (S3::start(), Mutex::new(BTreeMap::<_, usize>::new()));
     let failed = run_seeds(SUITE_SEEDS, |setup, seed, is_verbose| {
-        let outcome = run_seed(setup, &s3, seed, is_verbose);
+        let outcome = run_seed(setup, &s3, seed, is_verbose, run);
         outcome.map(|outcome| *tally.lock().unwrap().entry(outcome).or_default() += 1).is_some()
     });
     let tally = tally.into_inner().unwrap();
@@ -45,7 +46,13 @@ fn protected_means_that_the_recovery_sheet_works() {
 }
 
 /// Returns none if the seed fails, after printing its steps and the daemons' logs.
-fn run_seed(setup: &Setup, s3: &S3, seed: u64, is_verbose: bool) -> Option<Outcome> {
+fn run_seed(
+    setup: &Setup,
+    s3: &S3,
+    seed: u64,
+    is_verbose: bool,
+    run: impl Fn(&mut Site, &mut SplitMix) -> Outcome,
+) -> Option<Outcome> {
     let Ok(mut site) = catch_unwind(AssertUnwindSafe(|| Site::start(setup, s3, seed))) else {
         println!("seed {seed}: FAILED to start");
         return None;

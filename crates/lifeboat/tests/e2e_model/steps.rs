@@ -120,7 +120,7 @@ impl World {
         }
     }
 
-    fn toggle_capture(&mut self) {
+    pub(crate) fn toggle_capture(&mut self) {
         if let Some(capture) = self.capture.take() {
             self.disturb();
             if self.one_in(2) {
@@ -139,7 +139,7 @@ impl World {
     }
 
     /// Compacts only what a running capture has, so that gaps do not depend on timing.
-    fn compact(&mut self) {
+    pub(crate) fn compact(&mut self) {
         let state = self.last_confirmed().unwrap_or(self.model.current());
         self.production.compact(self.model.states[state].revision);
     }
@@ -162,7 +162,7 @@ impl World {
         self.write_all_keys();
     }
 
-    fn wipe(&mut self) {
+    pub(crate) fn wipe(&mut self) {
         self.disturbances.reused_id = true;
         self.switch_data(self.machine.directory.join("absent"), INITIAL_TOKEN.to_owned());
         let empty = self.model.add_life(None, self.production.read());
@@ -215,7 +215,7 @@ impl World {
     }
 
     /// Restarts production on another data directory, and keeps the current one for a rollback.
-    fn switch_data(&mut self, data: PathBuf, token: String) {
+    pub(crate) fn switch_data(&mut self, data: PathBuf, token: String) {
         self.disturb();
         let state = self.model.current();
         self.production.exchange_data(&self.old_data_path(state), &data);

@@ -115,7 +115,9 @@ fn all_history_is_shown_after_a_bucket_was_emptied_twice_and_lost_its_original_m
         view.run(["copy", "--all", "--to", &copy.url]).ok();
     }
     for repo in [view, copy] {
-        assert_restores(&repo, "latest", 3);
+        // The second etcd started empty, so the latest point is the end of the first one.
+        assert_restores(&repo, "latest", 2);
+        assert_restores(&repo, "revision:3", 3);
         let status = repo.run(["history status", "-w", "json"]).ok().json();
         assert_eq!(status["timelines"].as_array().unwrap().len(), 2, "{status}");
         repo.run(["verify", "--all"]).ok();

@@ -115,10 +115,12 @@ fn describe_source(
         revision: Some(chosen.revision()),
         highest: chosen.highest,
         members: members.collect(),
-        fallen: chosen
-            .fallen
-            .as_ref()
-            .map(|fallen| format!("{fallen}; {}", in_objects(&fallen.advice()))),
+        fallen: chosen.fallen.as_ref().map(|fallen| match fallen.loss.as_deref() {
+            Some((loss, _)) => {
+                format!("{loss}; the last point before that is {}", loss.name_last_good_point())
+            }
+            None => format!("{fallen}; {}", in_objects(&fallen.advice())),
+        }),
         history,
     }
 }

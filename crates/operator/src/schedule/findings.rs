@@ -7,7 +7,7 @@ use super::{
     has_revision_fallen, open_repository, parse_cluster_name, parse_times,
     ready::{READY, conditions_of, has_own_identity},
     recording::RECORDING,
-    shared_name::{NAME_SHARED, SharedName, find_adopted},
+    shared_name::{NAME_SHARED, SharedName, describe_loss, find_adopted, find_confirmed_loss},
 };
 use crate::{
     api::{BackupStore, CheckSpec, CheckStatus, EtcdBackupSchedule, EtcdBackupScheduleStatus},
@@ -170,7 +170,8 @@ impl ScheduleActions<'_> {
         let store_name = &schedule.spec.template.spec.store_name;
         let verdict = judge(&cluster, store_name, &last.evidence, &expected, now);
         if !last.has_failed {
-            let fallen = verdict.find(FindingKind::RevisionFell);
+            let loss = verdict.fallen.as_ref().and_then(|it| describe_loss(schedule, it));
+            let fallen = loss.or_else(|| verdict.find(FindingKind::RevisionFell).map(explain));
             self.report_fallen_revision(fallen, &mut decision.status, now).await;
         }
         let is_unknown = last.has_failed && uses_own_identity;
@@ -212,8 +213,14 @@ impl ScheduleActions<'_> {
         now: Timestamp,
     ) -> Result<Evidence, Failure> {
         let (repository, cluster) = open_repository(self.context, self.schedule).await?;
-        let facts = reader.read(&repository, &cluster, now).await;
-        let facts = facts.map_err(|error| Failure::caused_by(&error))?;
+        let failed = |error| Failure::caused_by(&error);
+        let mut facts = reader.read(&repository, &cluster, now).await.map_err(failed)?;
+        // Restores and other hosts do not see the annotation, so the repository must record it.
+        if let Some(backup) = find_confirmed_loss(self.schedule, &facts) {
+            let by = Some(format!("EtcdBackupSchedule {}", self.schedule.name_any()));
+            repository.note_began_anew(&cluster, backup, by, now).await.map_err(failed)?;
+            facts = reader.read(&repository, &cluster, now).await.map_err(failed)?;
+        }
         self.report_shared_name(&facts.listing, status, now).await;
         Ok(Evidence::new(&facts, expected, now))
     }
@@ -243,7 +250,7 @@ impl ScheduleActions<'_> {
 
     async fn report_fallen_revision(
         &self,
-        fallen: Option<&Finding>,
+        fallen: Option<String>,
         status: &mut EtcdBackupScheduleStatus,
         now: Timestamp,
     ) {
@@ -251,14 +258,13 @@ impl ScheduleActions<'_> {
         let generation = schedule.meta().generation;
         let had_fallen = has_revision_fallen(status);
         let conditions = &mut status.conditions;
-        let Some(fallen) = fallen else {
+        let Some(text) = fallen else {
             if had_fallen {
-                let text = "the latest backup has the highest revision again";
+                let text = "the data was restored, or the change was confirmed";
                 conditions::set(conditions, REVISION_FALLEN, false, "Risen", text, generation, now);
             }
             return;
         };
-        let text = explain(fallen);
         conditions::set(conditions, REVISION_FALLEN, true, REVISION_FALLEN, &text, generation, now);
         if !had_fallen {
             let (namespace, name) = (schedule.namespace().unwrap_or_default(), schedule.name_any());

@@ -1,9 +1,13 @@
-//! Reports backups of different clusters under one name, and reads the user's confirmation.
+//! Reports backups of different clusters under one name and losses of data, and reads the user's confirmation.
 
 use crate::api::{EtcdBackupSchedule, EtcdBackupScheduleStatus};
 use jiff::Timestamp;
 use kube::ResourceExt;
-use repository::{BackupId, listing::Listing};
+use repository::{
+    BackupId,
+    listing::{FallenRevision, Listing},
+};
+use status::ClusterFacts;
 
 /// The condition that reports another cluster's backups.
 pub(super) const NAME_SHARED: &str = "ClusterNameShared";
@@ -17,6 +21,40 @@ const ADOPT_ANNOTATION: &str = "lifeboat.dev/adopt-backups";
 /// The time up to which all backups count as this cluster's.
 pub(super) fn find_adopted(schedule: &EtcdBackupSchedule) -> Option<Timestamp> {
     schedule.annotations().get(ADOPT_ANNOTATION)?.parse().ok().map(BackupId::started)
+}
+
+/// The command that confirms all backups up to this one.
+fn write_confirmation(schedule: &EtcdBackupSchedule, backup: BackupId) -> String {
+    let (namespace, name) = (schedule.namespace().unwrap_or_default(), schedule.name_any());
+    format!(
+        "kubectl -n {namespace} annotate etcdbackupschedule {name} {ADOPT_ANNOTATION}={backup} --overwrite"
+    )
+}
+
+/// The first backup after the last loss that the annotation covers, while that loss is held.
+pub(super) fn find_confirmed_loss(
+    schedule: &EtcdBackupSchedule,
+    ClusterFacts { listing, catalog, .. }: &ClusterFacts,
+) -> Option<BackupId> {
+    let adopted = find_adopted(schedule)?;
+    let first = listing.backups.iter().filter(|backup| backup.id().started() <= adopted);
+    let last = first.max_by_key(|backup| backup.manifest.position())?;
+    let losses = catalog.losses(listing);
+    let mut held = losses.list_held(Timestamp::now());
+    held.any(|loss| loss.after.time <= last.manifest.position()).then(|| last.id())
+}
+
+/// Describes a loss of data, and how to restore or confirm it with Kubernetes objects.
+pub(super) fn describe_loss(
+    schedule: &EtcdBackupSchedule,
+    fallen: &FallenRevision,
+) -> Option<String> {
+    let (loss, confirmed) = fallen.loss.as_deref()?;
+    Some(format!(
+        "{loss}; create an EtcdRestore with `at: {}`; or, if it was intended, confirm it: {}",
+        loss.name_last_good_point(),
+        write_confirmation(schedule, *confirmed)
+    ))
 }
 
 /// Backups of two clusters under one name.
@@ -45,9 +83,9 @@ impl SharedName {
 
     pub(super) fn describe(&self, schedule: &EtcdBackupSchedule) -> String {
         let Self { latest, other, .. } = self;
-        let (namespace, name) = (schedule.namespace().unwrap_or_default(), schedule.name_any());
+        let confirm = write_confirmation(schedule, *latest);
         format!(
-            "backups {other} and {latest} of {:?} come from different clusters, so nothing is pruned and a restore may choose the wrong one; if etcd has lost its data, restore it first, from the last point before the loss; otherwise give each cluster its own cluster.name; then, or if this cluster replaces the other, let retention prune all existing backups as this cluster's: kubectl -n {namespace} annotate etcdbackupschedule {name} {ADOPT_ANNOTATION}={latest} --overwrite",
+            "backups {other} and {latest} of {:?} come from different clusters, so nothing is pruned and a restore may choose the wrong one; if etcd has lost its data, restore it first, from the last point before the loss; otherwise give each cluster its own cluster.name; then, or if this cluster replaces the other, let retention prune all existing backups as this cluster's: {confirm}",
             schedule.spec.template.spec.cluster.name
         )
     }

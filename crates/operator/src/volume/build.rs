@@ -195,7 +195,13 @@ impl DataToBuild {
         let target = self.target_version.clone().map(|found| {
             TargetVersion::of_release(&found).ok_or(RestoreError::UnknownVersion { found })
         });
-        Ok(RestoreRequest { cluster, destination, target: target.transpose()?, bump: self.bump })
+        Ok(RestoreRequest {
+            cluster,
+            destination,
+            target: target.transpose()?,
+            bump: self.bump,
+            records_origin: true,
+        })
     }
 }
 

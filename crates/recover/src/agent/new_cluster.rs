@@ -134,7 +134,7 @@ fn compared_backup(backup: &ChosenBackup) -> ComparedData {
     ComparedData {
         name: "the backup".to_owned(),
         member_id: None,
-        contents: backup.lineage(),
+        contents: DataLineage { members: backup.members.clone(), ..backup.lineage() },
         is_of_these_hosts: backup.is_of_these_hosts,
     }
 }

@@ -28,6 +28,9 @@ pub struct Mark {
     /// The backup that a running restore begins with. Marks of people have none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub held_base: Option<BackupId>,
+    /// The number of keys at the point, if a capture saw most of them deleted right after it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keys_before_deletion: Option<u64>,
 }
 
 impl Mark {
@@ -42,7 +45,14 @@ impl Mark {
 
     /// Describes a mark that is to be set.
     pub fn new(timeline: TimelineId, revision: Revision, created: Timestamp) -> Self {
-        Self { format: FORMAT, timeline, revision, created, held_base: None }
+        Self {
+            format: FORMAT,
+            timeline,
+            revision,
+            created,
+            held_base: None,
+            keys_before_deletion: None,
+        }
     }
 
     /// Whether it is a hold that counts no more.

@@ -12,9 +12,9 @@
 //! The third then starts at the revision where the first ended.
 
 use super::{HistoryCatalog, Stretch, TimelineHistory};
-use crate::listing::{
-    ListedBackup, Listing,
-    rollback::{is_bump, is_emptied},
+use crate::{
+    lineage::{find_losses, is_bump},
+    listing::{ListedBackup, Listing},
 };
 use jiff::{SignedDuration, Timestamp};
 
@@ -31,7 +31,7 @@ pub enum Standing {
     Abandoned,
     /// A later timeline with the same cluster id continues from its end, after a rollback.
     Resumed,
-    /// An earlier timeline with the same cluster id has a higher revision: etcd has lost data.
+    /// It follows a loss of data that nobody has confirmed.
     WentBack,
 }
 
@@ -80,14 +80,22 @@ pub(super) fn sort_by_last_live(timelines: &mut [TimelineHistory], now: Timestam
 impl HistoryCatalog {
     /// What can be restored, in the order of the timelines: the most recently live is last.
     pub fn stretches<'a>(&'a self, listing: &'a Listing) -> Vec<Stretch<'a>> {
+        let mut stretches = self.list_stretches(listing);
+        if let Some(loss) = find_losses(self, listing, &stretches).find_certain() {
+            for stretch in stretches.iter_mut().filter(|it| loss.precedes(&it.bases[0].manifest)) {
+                stretch.standing = Standing::WentBack;
+            }
+        }
+        stretches
+    }
+
+    /// The same, without regard to losses.
+    pub(crate) fn list_stretches<'a>(&'a self, listing: &'a Listing) -> Vec<Stretch<'a>> {
         let mut stretches: Vec<_> =
             self.timelines.iter().flat_map(|timeline| timeline.stretches(listing)).collect();
         for at in 0..stretches.len() {
             let (earlier, later) = stretches.split_at_mut(at);
             mark_rolled_back(earlier, &later[0]);
-            if earlier.iter().any(|other| later[0].went_back_from(other)) {
-                later[0].standing = Standing::WentBack;
-            }
         }
         stretches
     }
@@ -115,6 +123,7 @@ fn mark_rolled_back(earlier: &mut [Stretch<'_>], current: &Stretch<'_>) {
         .iter_mut()
         .filter(|other| other.timeline.start.cluster_id == timeline.start.cluster_id)
         .collect();
+    let count_keys = |stretch: &Stretch<'_>| stretch.bases[0].manifest.etcd.count_keys();
     let start = current.revisions.after;
     let Some(at) = same_id.iter().rposition(|other| other.revisions.last <= start) else { return };
     if let [resumed, left @ ..] = &mut same_id[at..]
@@ -124,7 +133,7 @@ fn mark_rolled_back(earlier: &mut [Stretch<'_>], current: &Stretch<'_>) {
         // Older versions recorded a restore that kept the cluster id as a gap in one timeline.
         && (first.timeline.start.id != resumed.timeline.start.id
             || is_bump(resumed.revisions.last, first.revisions.after))
-        && !is_emptied(&current.bases[0].manifest, &first.bases[0].manifest)
+        && !count_keys(current).lacks_most_of(count_keys(first))
     {
         if resumed.standing == Standing::Ordinary {
             resumed.standing = Standing::Resumed;
@@ -139,12 +148,5 @@ impl<'a> Stretch<'a> {
     /// The base with the highest revision.
     pub fn last_base(&self) -> &'a ListedBackup {
         self.base_for(self.revisions.last)
-    }
-
-    fn went_back_from(&self, other: &Self) -> bool {
-        other.standing != Standing::Abandoned
-            && other.timeline.start.id < self.timeline.start.id
-            && other.last_base().timeline == self.last_base().timeline
-            && other.revisions.last > self.revisions.last
     }
 }

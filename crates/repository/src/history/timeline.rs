@@ -7,6 +7,7 @@ use super::{
 use crate::{
     ClusterName, Repository, RepositoryError,
     layout::history_folder,
+    lineage::Relation,
     repository::{FORMAT, accept_existing, create_json, read_json},
 };
 use jiff::Timestamp;
@@ -51,6 +52,9 @@ pub struct TimelineStart {
     pub cluster_id: String,
     /// Why it began.
     pub reason: String,
+    /// How the cluster relates to the end of the previous timeline with its ID, if that is known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub relation: Option<Relation>,
 }
 
 impl TimelineStart {
@@ -58,7 +62,13 @@ impl TimelineStart {
     pub fn new(number: u32, began: Timestamp, cluster_id: String, reason: String) -> Self {
         let began =
             Timestamp::from_microsecond(began.as_microsecond()).expect("it was a timestamp");
-        Self { format: FORMAT, id: TimelineId { number, began }, cluster_id, reason }
+        Self {
+            format: FORMAT,
+            id: TimelineId { number, began },
+            cluster_id,
+            reason,
+            relation: None,
+        }
     }
 }
 

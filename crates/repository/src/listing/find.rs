@@ -1,7 +1,7 @@
 //! Which backup someone means.
 
 use super::{FallenRevision, ListedBackup, Listing, State};
-use crate::{BackupId, ClusterName, retention::Soundness};
+use crate::{BackupId, ClusterName, lineage::Losses, retention::Soundness};
 use advice::{Advice, Explain, FailureKind, advise};
 use jiff::{SignedDuration, Timestamp};
 use std::{fmt, str::FromStr};
@@ -11,7 +11,7 @@ use units::{InvalidPoint, Point, Revision};
 const CLOCK_SKEW_MAX: SignedDuration = SignedDuration::from_hours(1);
 
 /// The latest time at which a backup can have begun, if clocks are right.
-pub(super) fn latest_start(now: Timestamp) -> Timestamp {
+pub(crate) fn latest_start(now: Timestamp) -> Timestamp {
     now.saturating_add(CLOCK_SKEW_MAX).unwrap_or(Timestamp::MAX)
 }
 
@@ -23,6 +23,7 @@ const NAMES_SHOWN_MAX: usize = 5;
 pub enum Target {
     /// The newest, as [`order`](super::order) has it. Of one dated in the future by more than an hour only its revision
     /// tells how new it is, since a clock was wrong; if that can be compared with none, it comes after all others.
+    /// After a loss of data, it is the last one before the loss.
     Newest,
     /// The backup with this name, or else the only one with this pin or name prefix. Leading zeros
     /// are optional. It is selected even if it is unverified or damaged.
@@ -119,6 +120,31 @@ impl Explain for FindError {
 impl Listing {
     /// Finds the backup that is meant: verified, undamaged and whole, unless it is named.
     pub fn find(&self, target: &Target, now: Timestamp) -> Result<FoundBackup<'_>, FindError> {
+        self.find_with_losses(target, &self.lineage.losses, now)
+    }
+
+    /// Like [`find`](Self::find), for a caller that also knows the losses in history.
+    pub fn find_with_losses(
+        &self,
+        target: &Target,
+        losses: &Losses,
+        now: Timestamp,
+    ) -> Result<FoundBackup<'_>, FindError> {
+        let mut found = self.find_backup(target, losses, now)?;
+        if let Some(loss) = losses.find_reported()
+            && (*target == Target::Newest || loss.precedes(&found.backup.manifest))
+        {
+            found.fallen = self.describe_loss(losses);
+        }
+        Ok(found)
+    }
+
+    fn find_backup(
+        &self,
+        target: &Target,
+        losses: &Losses,
+        now: Timestamp,
+    ) -> Result<FoundBackup<'_>, FindError> {
         let cluster = || self.cluster.clone();
         let Some(oldest) = self.backups.last() else {
             let ids: Vec<_> = self.unreadable.iter().map(|unreadable| unreadable.id).collect();
@@ -134,6 +160,12 @@ impl Listing {
                 self.backups.iter().filter(|backup| target.admits(backup)).collect()
             }
         };
+        if let Some(loss) = losses.find_certain().filter(|_| *target == Target::Newest) {
+            // If no backup from before the loss is usable, the caller gets an error or a warning.
+            if matching.iter().any(|backup| !loss.precedes(&backup.manifest)) {
+                matching.retain(|backup| !loss.precedes(&backup.manifest));
+            }
+        }
         if matching.is_empty() {
             return Err(FindError::AllNewer { cluster: cluster(), oldest: oldest.id() });
         }

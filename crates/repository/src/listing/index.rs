@@ -22,7 +22,7 @@ use std::{collections::HashSet, io::Cursor};
 
 /// For how many manifests that are new or gone the index is written anew. Fewer are read in two rounds of requests.
 const CHANGES_MIN: usize = 100;
-/// The largest index, compressed or not. It has room for about 50,000 backups.
+/// The largest index, compressed or not. It has room for about 20,000 backups.
 const INDEX_BYTES_MAX: usize = 64 << 20;
 /// A bucket lists 1,000 objects at a time. Some of them are left for what the index does not know.
 const PAGE_OBJECTS: usize = 980;

@@ -20,20 +20,18 @@
 //! * They have one cluster id. A restore makes a new one, so the restored cluster begins a timeline of its own. A snapshot
 //!   file or a data directory tells no cluster id; its members' ids tell which cluster it is of. What tells neither is
 //!   alone in its timeline.
-//! * An etcd can come back under the same cluster id and begin again at a low revision: with the same token and URLs after
-//!   its volumes were deleted, after `kubeadm reset`, or restored by etcd's own tools. No manifest can tell that from old
-//!   data that were saved late. So it stays in the timeline, and the backups from before stay the newest, until its
-//!   revision has passed theirs or somebody says that [it began anew](crate::anew). Meanwhile
-//!   [`Listing::fallen_revision`] is told wherever backups are shown, made, pruned or restored, and
-//!   [retention](crate::retention) keeps what is newest by revision and what is newest by time.
-//! * With another token or URL an empty etcd has a new cluster id, as a restored cluster has. Time decides then. But a revision
-//!   that is lower than that of the cluster before is told all the same, and [pruning](crate::prune) keeps that cluster's best
-//!   backup: Lifeboat raises the revision when it restores, so either etcd began anew, or other tools have restored it.
-//! * A rollback (see `rollback.rs`) to the data from before a restore is no fall.
+//! * The [lineage](crate::lineage) starts a new one at each loss, and wherever the revision of a
+//!   running cluster fell. So does a [confirmed reset](crate::anew).
+//! * A file or a data directory with a lower revision may be old data that was saved late. It stays
+//!   in the timeline, and [`Listing::fallen_revision`] reports it until a later backup has passed
+//!   the earlier ones. [Retention](crate::retention) keeps the latest by revision and by time.
 
 use super::{ListedBackup, Listing, find::latest_start};
 use crate::{
-    BackupId, ClusterName, Repository, RepositoryError, layout::backups_folder, newness::Newness,
+    BackupId, ClusterName, Repository, RepositoryError,
+    layout::backups_folder,
+    lineage::{Loss, Losses, list_misdated},
+    newness::Newness,
 };
 use advice::{Advice, advise};
 use jiff::Timestamp;
@@ -54,7 +52,7 @@ pub struct Timeline {
     times_anew: u32,
 }
 
-/// A backup has a lower revision than an earlier one: etcd went back or began anew, or old data were saved late.
+/// The latest backup does not have the latest data: etcd lost data, or old data was saved late.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct FallenRevision {
     /// The backup that was begun last.
@@ -69,13 +67,20 @@ pub struct FallenRevision {
     pub highest_revision: Revision,
     /// When it was begun.
     pub highest_started: Timestamp,
+    /// The loss, and the backup that confirms it and all later ones. `highest` then precedes the
+    /// loss, whatever its revision.
+    #[serde(skip)]
+    pub loss: Option<Box<(Loss, BackupId)>>,
 }
 
 impl FallenRevision {
     /// What to do about it.
     pub fn advice(&self) -> Advice {
+        if let Some((loss, confirmed)) = self.loss.as_deref() {
+            return loss.advice(*confirmed);
+        }
         advise!(
-            "check whether etcd lost data; if so, stop the backups and restore the last point before \
+            "check whether etcd lost data; if so, restore the last point before \
              the loss, which history may have after the earlier backup; if the cluster was \
              reinitialised or rolled back on purpose, record its first backup since then: \
              `lifeboat prune --first-after-reset BACKUP`"
@@ -90,12 +95,18 @@ impl FallenRevision {
             highest: highest.id(),
             highest_revision: highest.manifest.etcd.revision,
             highest_started: highest.manifest.started,
+            loss: None,
         }
     }
 }
 
 impl fmt::Display for FallenRevision {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some((loss, last)) = self.loss.as_deref() {
+            let again =
+                if *last == loss.after.backup { "" } else { "; it has lost data again since" };
+            return write!(f, "{loss}{again}");
+        }
         write!(
             f,
             "the revision has fallen: {} ({:.0}) has revision {}, but the earlier {} ({:.0}) has revision {}",
@@ -110,33 +121,37 @@ impl fmt::Display for FallenRevision {
 }
 
 impl Listing {
-    /// Whether the backup that was begun last has a lower revision than an earlier one. One that is dated in the future does
-    /// not count: a clock was wrong.
+    /// Describes the loss that is reported, if there is one.
+    pub fn describe_loss(&self, losses: &Losses) -> Option<FallenRevision> {
+        let (loss, last) = (losses.find_reported()?, losses.list_open().next_back()?);
+        let newest = self.lineage.newest.unwrap_or(last.after);
+        let confirmed = self.get(last.after.backup).map_or(newest.backup, ListedBackup::id);
+        Some(FallenRevision {
+            newest: newest.backup,
+            newest_revision: newest.revision,
+            newest_started: newest.time,
+            highest: loss.before.backup,
+            highest_revision: loss.before.revision,
+            highest_started: loss.before.time,
+            loss: Some(Box::new((loss.clone(), confirmed))),
+        })
+    }
+
+    /// The loss that the backups show, or else a last backup with a lower revision than an earlier
+    /// one. One that is dated in the future does not count: a clock was wrong.
     pub fn fallen_revision(&self, now: Timestamp) -> Option<FallenRevision> {
+        if let Some(loss) = self.describe_loss(&self.lineage.losses) {
+            return Some(loss);
+        }
         let latest = latest_start(now);
-        let misdated = self.list_misdated();
+        let misdated =
+            list_misdated(&self.backups.iter().map(|it| (it.id(), &it.manifest)).collect());
         let begun = self
             .backups
             .iter()
             .filter(|backup| backup.manifest.started <= latest && !misdated.contains(&backup.id()));
         let newest = begun.max_by_key(|backup| (backup.manifest.started, backup.id()))?;
         newest.fallen_below(self.backups.iter())
-    }
-
-    /// The backups that were stored before a live one, but are dated after its end.
-    fn list_misdated(&self) -> Vec<BackupId> {
-        let mut misdated = Vec::new();
-        for later in self.backups.iter().filter(|it| it.manifest.is_of_live_cluster()) {
-            let mut previous = later.manifest.previous;
-            while let Some(id) = previous
-                && id.started() > later.manifest.finished
-                && !misdated.contains(&id)
-            {
-                misdated.push(id);
-                previous = self.get(id).and_then(|backup| backup.manifest.previous);
-            }
-        }
-        misdated
     }
 
     /// Returns true if a stored note says that the cluster began anew after that time.
@@ -207,8 +222,9 @@ impl ListedBackup {
             true => other.manifest.finished,
             false => other.manifest.started,
         };
-        // A file may be of any cluster. What serves under this name has taken the place of what did before.
+        // A file may be of any cluster, so the lineage does not compare it with a running one.
         let is_successor = self.manifest.is_of_live_cluster()
+            && other.manifest.etcd.cluster_id.is_none()
             && self.timeline.times_anew == other.timeline.times_anew;
         (self.timeline == other.timeline || is_successor)
             && self.manifest.etcd.revision < other.manifest.etcd.revision

@@ -20,7 +20,7 @@ use std::cmp::Reverse;
 const FIRST_ROUND: usize = 4;
 
 /// How much later than its beginning a backup can be named: a name that is taken moves on by a second, a thousand times at most.
-const NAME_DELAY_MAX: SignedDuration = SignedDuration::from_secs(1000);
+pub const NAME_DELAY_MAX: SignedDuration = SignedDuration::from_secs(1000);
 
 /// The search for one backup; see the [module](self).
 pub(super) struct SearchWindow<'t> {
@@ -51,7 +51,11 @@ impl<'t> SearchWindow<'t> {
         let is_missing = !read.iter().any(|backup| self.target.admits(backup));
         let is_shared = (read.iter().filter_map(|backup| backup.manifest.other_cluster))
             .any(|other| unread.contains(&other));
-        if is_missing || is_shared || self.may_be_surpassed(read, &unread) {
+        if is_missing
+            || is_shared
+            || may_hide_loss(read, &unread)
+            || self.may_be_surpassed(read, &unread)
+        {
             unread
         } else {
             Vec::new()
@@ -88,4 +92,12 @@ impl<'t> SearchWindow<'t> {
             highest > Some(backup.id().at_least()) || is_named && backup.manifest.etcd.is_doubted()
         })
     }
+}
+
+/// Whether the revision once fell, and no manifest that was read records whether that was a loss.
+fn may_hide_loss(read: &[ListedBackup], unread: &[BackupId]) -> bool {
+    let mut ids = Vec::from_iter(read.iter().map(ListedBackup::id).chain(unread.iter().copied()));
+    ids.sort_by_key(|id| (id.started(), *id));
+    read.iter().all(|backup| backup.manifest.lineage.is_none())
+        && !ids.is_sorted_by_key(|id| id.at_least())
 }

@@ -2,13 +2,13 @@
 
 use crate::{
     BackupId,
-    listing::{FallenRevision, Listing, SharedName},
+    lineage::SharedName,
+    listing::{FallenRevision, Listing},
     retention::{RetentionDecision, RetentionReason},
 };
 use std::cmp::Reverse;
 
-/// Keeps the best backup from before a fall. Within one cluster ID the rules have already kept it,
-/// but an etcd that started empty with another ID looks like a new cluster to them.
+/// Keeps the backup with the highest revision while a later one may only be old data.
 pub(super) fn keep_highest(fallen: &FallenRevision, decisions: &mut [RetentionDecision]) {
     let revision = fallen.highest_revision;
     keep(decisions, fallen.highest, RetentionReason::HigherRevision { revision });

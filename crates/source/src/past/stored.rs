@@ -11,7 +11,8 @@ use jiff::{SignedDuration, Timestamp};
 use repository::{
     BackupId, ClusterName, Repository,
     history::{RevisionRange, Standing, Stretch},
-    listing::{ListedBackup, Listing, is_bump},
+    lineage::is_bump,
+    listing::{ListedBackup, Listing},
 };
 use snapshot::DigestRule;
 use std::{fmt, sync::Arc};
@@ -245,7 +246,7 @@ fn is_continued_by(older: &ListedBackup, newer: &ListedBackup) -> bool {
 /// Returns true if `newer` is the first backup after a rollback of the cluster that `backup` is of.
 fn is_undone_by(backup: &ListedBackup, newer: &ListedBackup, listing: &Listing) -> bool {
     let (old, new) = (&backup.manifest.etcd, &newer.manifest.etcd);
-    listing.rollbacks.contains(&newer.id())
+    listing.lineage.rollbacks.contains(&newer.id())
         && (old.cluster_id != new.cluster_id || is_bump(new.revision, old.revision))
 }
 

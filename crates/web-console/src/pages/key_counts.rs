@@ -16,7 +16,7 @@ use jiff::{SignedDuration, Timestamp};
 use repository::{
     BackupId, Manifest,
     history::{RevisionRange, Stretch},
-    listing::is_bump,
+    lineage::is_bump,
 };
 use std::sync::Arc;
 use units::Revision;

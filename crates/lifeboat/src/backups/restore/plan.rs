@@ -19,6 +19,7 @@ use repository::{
 };
 use restore::{Room, TargetVersion};
 use serde::Serialize;
+use source::Notice;
 use source::RepositoryPoint;
 use std::path::PathBuf;
 use units::{Revision, age, ago};
@@ -227,12 +228,24 @@ impl Plan<'_> {
         }
         // They are already on stderr, but a dry run's plan may be saved and reviewed on its own.
         if self.args.new_cluster.dry_run {
-            let warnings = self.point.choice_notices().filter_map(|notice| notice.to_warning());
+            let is_loss =
+                |it: &Notice| matches!(it, Notice::Fallen(fallen) if fallen.loss.is_some());
+            let notices = self.point.choice_notices().filter(|notice| !is_loss(notice));
+            let warnings = notices.filter_map(|notice| notice.to_warning());
             warnings.for_each(|warning| line("WARNING", &warning));
         }
         if let Some(fallen) = &chosen.fallen {
             let other = if fallen.newest == manifest.id { fallen.highest } else { fallen.newest };
-            line("note", &format!("to restore the other backup, pass --at {other}"));
+            let note = match fallen.loss.as_deref() {
+                Some((loss, _)) if loss.precedes(manifest) => {
+                    "this point follows a loss of data".into()
+                }
+                Some(_) => {
+                    format!("this point precedes a loss of data; the latest backup is {other}")
+                }
+                None => format!("to restore the other backup, pass --at {other}"),
+            };
+            line("note", &note);
         }
         for problem in problems {
             line("PROBLEM", &problem.error.to_string().replace('\n', ": "));

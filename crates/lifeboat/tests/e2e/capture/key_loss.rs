@@ -2,7 +2,7 @@
 
 use super::{RunningCapture, run};
 use serde_json::Value;
-use testbed::{Cluster, Etcd, Security};
+use testbed::{Cluster, Etcd, Security, until};
 
 const WARNING: &str = "warning: most keys were deleted or lost";
 
@@ -73,4 +73,37 @@ fn without_history_the_last_backup_with_the_keys_is_named() {
     run(&cluster, &format!("export -q member.db --from-data-dir {member}"))
         .ok()
         .stderr_has(&[WARNING, &format!("is revision:{before}")]);
+}
+
+#[test]
+fn keys_that_came_and_went_between_two_backups_are_reported_unless_they_had_a_lease() {
+    let cluster = start_with_100_keys();
+    let capture = RunningCapture::start(&cluster, "--segment-age 1s");
+    capture.wait_until_stored(&cluster, cluster.revision());
+    let import = |flags: &str| {
+        for batch in 0..3 {
+            cluster.transact(&Vec::from_iter(
+                (0..100).map(|n| format!("put new/{batch}/{n} v{flags}")),
+            ));
+        }
+        cluster.revision()
+    };
+    let granted = cluster.etcdctl(["lease", "grant", "600"]).stdout;
+    let lease = granted.split(' ').nth(1).unwrap();
+    import(&format!(" --lease={lease}"));
+    cluster.etcdctl(["lease", "revoke", lease]);
+    capture.wait_until_stored(&cluster, cluster.revision());
+    assert!(plan(&cluster, "latest")["key_loss"].is_null());
+
+    let before = import("");
+    cluster.etcdctl(["del", "--prefix", "new/"]);
+    let is_reported = || run(&cluster, "status -w json").stdout.contains("key_loss").then_some(());
+    until("the warning", is_reported, || capture.read_log());
+    assert_eq!(capture.read_log().matches("keys were deleted").count(), 1);
+    capture.stop();
+    for _ in 0..2 {
+        back_up(&cluster);
+        run(&cluster, "prune --keep-last 1").ok();
+        assert_eq!(plan_last_good_point(&cluster, 100)["revision"], before);
+    }
 }

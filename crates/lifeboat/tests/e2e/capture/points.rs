@@ -93,11 +93,12 @@ fn another_past_under_the_same_cluster_id_is_never_joined_to_the_recorded_one() 
     run(&cluster, "verify --all").ok();
     run(&cluster, "history mark b --remove").ok();
     run(&cluster, "prune --keep-last 1").ok();
-    restore_in_place(&mut cluster, "latest").stderr_has(&["this is timeline 2, but timeline 3"]);
+    restore_in_place(&mut cluster, "latest")
+        .stderr_has(&["of timeline 1", "has lost data again since"]);
     assert_eq!(
         cluster.etcdctl(["get", "", "--prefix"]).stdout,
-        "b\nvalue\n",
-        "an etcd that came up empty is not the latest"
+        "a\nvalue\n",
+        "the latest point is the one before the first loss"
     );
 }
 

@@ -139,7 +139,7 @@ fn a_cluster_that_comes_up_empty_with_the_id_of_a_pruned_timeline_is_warned_of()
     run(&cluster, "prune --keep-last 1").ok();
 
     let (revision, said) = plan(&cluster, "latest");
-    let named = said.split("that is the point ").nth(1).unwrap_or_else(|| panic!("{said}"));
-    let named = plan(&cluster, named.split(['"', '\n']).next().unwrap()).0;
-    assert!([revision, named].contains(&last), "{said}");
+    assert_eq!(revision, last, "{said}");
+    assert_eq!(said.matches("warning:").count(), 1, "{said}");
+    assert!(said.contains("etcd was emptied or replaced"), "{said}");
 }

@@ -9,7 +9,7 @@ use testbed::{EtcdOnHosts, Host, Identity, Run, SplitMix, until};
 pub(super) const ENCRYPTION_CONFIG: &str = "/etc/kubernetes/enc/config.yaml";
 
 /// A daemon may be taking a backup, or have been killed while it did.
-const BACKUP: &str = "backup --wait 5m";
+pub(super) const BACKUP: &str = "backup --wait 5m";
 
 #[derive(Clone, Copy, Debug)]
 enum Mishap {
@@ -236,7 +236,7 @@ pub(super) fn apply(site: &mut Site, random: &mut SplitMix, is_healthy: bool) ->
 }
 
 /// Restarts the daemon, however often that has happened just before.
-const RESTART: &str = "systemctl reset-failed lifeboat; systemctl restart lifeboat";
+pub(super) const RESTART: &str = "systemctl reset-failed lifeboat; systemctl restart lifeboat";
 
 pub(super) fn cure(site: &mut Site, fault: &Fault) {
     site.steps.push(format!("cure {fault:?}"));
@@ -413,7 +413,7 @@ fn restore_etcd(site: &mut Site, has_bump: bool) {
 }
 
 /// Stops all members, deletes their data, runs each one's command, and starts them.
-fn replace_data(site: &Site, command: impl Fn(usize) -> String) {
+pub(super) fn replace_data(site: &Site, command: impl Fn(usize) -> String) {
     for (index, host) in site.members().iter().enumerate() {
         let data_dir = site.etcd.data_dir(index);
         host.ssh(&format!(

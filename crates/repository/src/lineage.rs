@@ -1,0 +1,221 @@
+//! Whether the data under a cluster's name continues, and where it was lost.
+//!
+//! * An *observation* is what a backup, a live member or a data directory shows of a cluster.
+//!   [`relate`] compares two of them. No other code decides whether data continues.
+//! * A *line* is a series of backups in which each continues the one before.
+//! * A [`Loss`] is a step between two backups or timelines at which data has disappeared.
+//!
+//! **Invariant:** a loss is reported, and the last point before it is stored, until the data is
+//! restored or the user confirms the change. Only a mass deletion ends with time.
+//!
+//! **Invariant:** retention cannot change a judgement. Each writer stores the open losses in its
+//! manifest, as a [`LineageRecord`]. Readers take them from there, and apply the same rules only to
+//! manifests without a record. The backups on both sides of a loss are pinned.
+
+mod history;
+mod hold;
+mod loss;
+mod profile;
+mod relation;
+mod sharing;
+#[cfg(test)]
+mod tests;
+mod trace;
+
+pub(crate) use history::find_losses;
+pub use history::name_loss_mark;
+pub(crate) use hold::Holds;
+pub use loss::{
+    BackupSummary, DELETION_KEPT_FOR, HistoryEnd, KeyCounts, Loss, LossKind, Losses,
+    is_mass_deletion,
+};
+pub use profile::{DataProfile, KeyStamp, ProfileSampler, RestoreOrigin};
+pub use relation::{Evidence, Observation, Relation, is_bump, relate};
+pub(crate) use sharing::IN_USE_FOR;
+pub use sharing::{MovedCluster, SharedName};
+
+use crate::{
+    BackupId, Manifest, Repository,
+    listing::{Listing, latest_start},
+};
+use jiff::{SignedDuration, Timestamp};
+use serde::{Deserialize, Serialize};
+use sharing::Step;
+use std::collections::{BTreeMap, BTreeSet};
+use trace::Tracer;
+
+/// The least distance between two positions.
+const TICK: SignedDuration = SignedDuration::from_micros(1);
+
+/// The judgement of a cluster's backups.
+#[derive(Clone, Debug, Default)]
+pub struct Lineage {
+    /// The losses that backups show. [`HistoryCatalog::losses`] adds those that only history shows.
+    ///
+    /// [`HistoryCatalog::losses`]: crate::history::HistoryCatalog::losses
+    pub losses: Losses,
+    /// The first backup after each return to earlier data that was not a loss.
+    pub rollbacks: Vec<BackupId>,
+    /// The backups whose revisions cannot be compared with those of earlier backups.
+    pub(crate) restarts: Vec<BackupId>,
+    /// The last backup that shows the state of the cluster.
+    pub(crate) newest: Option<BackupSummary>,
+    /// When the cluster was last restored or returned to earlier data.
+    recovered: Option<Timestamp>,
+    steps: Vec<Step>,
+}
+
+/// The writer's judgement, as its manifest stores it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LineageRecord {
+    /// The backup's start time, raised above the position of the backup before it. This orders
+    /// backups even if a clock was wrong.
+    pub position: Timestamp,
+    /// How the backup relates to the one before it.
+    pub relation: Relation,
+    /// What showed that.
+    pub evidence: Evidence,
+    #[serde(flatten)]
+    state: LineageState,
+}
+
+/// What the judgement of the next backup needs to know of earlier ones.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+struct LineageState {
+    #[serde(skip_serializing_if = "Losses::is_empty")]
+    losses: Losses,
+    /// When the cluster was last restored or returned to earlier data.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    recovered: Option<Timestamp>,
+    /// A recent backup with more keys than this one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    peak: Option<BackupSummary>,
+}
+
+impl LineageRecord {
+    /// The losses that were held when the backup was created.
+    pub fn losses(&self) -> &Losses {
+        &self.state.losses
+    }
+}
+
+impl Manifest {
+    /// The backup's place in the order of its cluster's backups.
+    pub fn position(&self) -> Timestamp {
+        self.lineage.as_ref().map_or(self.started, |record| record.position)
+    }
+}
+
+/// What a repository knows of losses besides its manifests.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Annotations {
+    /// The user has accepted all changes up to these backups.
+    pub(crate) confirmed: Vec<BackupId>,
+    /// The losses that pins record.
+    pub(crate) pinned: Vec<Loss>,
+}
+
+impl Listing {
+    pub(crate) fn annotations(&self) -> Annotations {
+        Annotations { confirmed: self.began_anew.clone(), pinned: self.pins.list_losses() }
+    }
+}
+
+impl Lineage {
+    /// Judges backups in any order.
+    pub(crate) fn of<'a>(
+        manifests: impl IntoIterator<Item = &'a Manifest>,
+        annotations: &Annotations,
+        now: Timestamp,
+    ) -> Self {
+        trace_all(manifests, annotations, now).finish()
+    }
+}
+
+impl Repository {
+    /// Adds the judgement to a manifest that is about to be committed. `same_hash` is whether the
+    /// cluster had the HashKV of the `previous` backup.
+    ///
+    /// If the backups cannot be listed, nothing is recorded, and readers judge this one.
+    pub async fn record_lineage(
+        &self,
+        manifest: &mut Manifest,
+        previous: Option<&Manifest>,
+        same_hash: Option<bool>,
+    ) {
+        manifest.other_cluster = previous.and_then(|previous| previous.other_cluster);
+        let is_plain =
+            |it: &&Manifest| it.lineage.as_ref().is_some_and(|it| it.losses().is_empty());
+        if let Some(previous) = previous.filter(is_plain) {
+            let (record, _) = judge_next([previous], &Annotations::default(), manifest, same_hash);
+            if record.as_ref().is_some_and(|record| record.relation == Relation::Continues) {
+                manifest.lineage = record;
+                return;
+            }
+        }
+        // A backup that cannot be read at present may have a record that this one must pass on.
+        let listing = self.backups_by_index(&manifest.cluster).await.ok();
+        let listing = listing.filter(|it| it.unreadable.iter().all(|it| it.error.is_damage()));
+        let Some(listing) = listing else {
+            manifest.other_cluster = manifest.previous;
+            return;
+        };
+        let earlier = listing.backups.iter().map(|backup| &backup.manifest);
+        let (record, suspect) = judge_next(earlier, &listing.annotations(), manifest, same_hash);
+        (manifest.lineage, manifest.other_cluster) = (record, suspect.or(manifest.other_cluster));
+    }
+}
+
+/// Returns the record of a new backup, and an earlier backup that a restore must not overlook.
+fn judge_next<'a>(
+    earlier: impl IntoIterator<Item = &'a Manifest>,
+    annotations: &Annotations,
+    next: &'a Manifest,
+    same_hash: Option<bool>,
+) -> (Option<LineageRecord>, Option<BackupId>) {
+    let mut tracer = trace_all(earlier, annotations, next.finished);
+    let after_last = tracer.last_position().map(|last| last + TICK);
+    let position = after_last.map_or(next.started, |earliest| earliest.max(next.started));
+    let judged = tracer.add(next, position, same_hash);
+    let state = tracer.state().clone();
+    let record =
+        judged.map(|(relation, evidence)| LineageRecord { position, relation, evidence, state });
+    (record, tracer.finish().find_suspect())
+}
+
+fn trace_all<'a>(
+    manifests: impl IntoIterator<Item = &'a Manifest>,
+    annotations: &Annotations,
+    now: Timestamp,
+) -> Tracer<'a> {
+    let by_id: BTreeMap<_, _> = manifests.into_iter().map(|it| (it.id, it)).collect();
+    let misdated = list_misdated(&by_id);
+    let is_ordered = |it: &&Manifest| {
+        it.lineage.is_some() || it.started <= latest_start(now) && !misdated.contains(&it.id)
+    };
+    let mut ordered: Vec<_> = by_id.values().copied().filter(is_ordered).collect();
+    ordered.sort_by_key(|manifest| (manifest.position(), manifest.id));
+    let locate = |id: &BackupId| (*id, by_id.get(id).map_or(id.started(), |it| it.position()));
+    let mut tracer =
+        Tracer::new(annotations.confirmed.iter().map(locate).collect(), annotations.pinned.clone());
+    for manifest in ordered {
+        tracer.add(manifest, manifest.position(), None);
+    }
+    tracer
+}
+
+/// The backups that were stored before a live one, but are dated after its end.
+pub(crate) fn list_misdated(manifests: &BTreeMap<BackupId, &Manifest>) -> BTreeSet<BackupId> {
+    let mut misdated = BTreeSet::new();
+    for later in manifests.values().filter(|it| it.is_of_live_cluster()) {
+        let mut previous = later.previous;
+        while let Some(id) = previous
+            && id.started() > later.finished
+            && misdated.insert(id)
+        {
+            previous = manifests.get(&id).and_then(|backup| backup.previous);
+        }
+    }
+    misdated
+}

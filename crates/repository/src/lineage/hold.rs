@@ -1,0 +1,143 @@
+//! Holds the points before losses with ordinary pins and marks, which every release respects.
+
+use super::{Loss, history::HOLD_PREFIX, name_loss_mark};
+use crate::{
+    ClusterName, Repository, RepositoryError,
+    history::{HistoryCatalog, Mark},
+    keep::{Pin, PinName},
+    listing::{ListedBackup, Listing},
+};
+use jiff::Timestamp;
+
+const NOTE: &str = "kept because of a data loss; see `lifeboat status`";
+
+/// The changes that make the stored pins and marks match the losses.
+#[derive(Debug, Default)]
+pub(crate) struct Holds {
+    new_pins: Vec<(PinName, Pin)>,
+    new_marks: Vec<(PinName, Mark)>,
+    old_pins: Vec<PinName>,
+    old_marks: Vec<PinName>,
+}
+
+impl Holds {
+    /// Decides on the changes, and applies them to the listing and the catalog. A plan that is based
+    /// on those is then safe even if the store accepts no new object.
+    pub(crate) fn plan(
+        listing: &mut Listing,
+        catalog: &mut HistoryCatalog,
+        now: Timestamp,
+    ) -> Self {
+        let losses = catalog.losses(listing);
+        let pins = list_pins(listing, losses.list_held(now), now);
+        let ends = losses.list_held(now).filter_map(|loss| loss.history);
+        let marks: Vec<_> = ends
+            .map(|it| {
+                (name_loss_mark(it.timeline, it.revision), Mark::new(it.timeline, it.revision, now))
+            })
+            .collect();
+        // An object that cannot be read at present may be the one that shows a loss.
+        let may_release = catalog.unreadable.is_empty()
+            && listing.unreadable.iter().all(|backup| backup.error.is_damage());
+        let (new_pins, old_pins) = replace_own(&mut listing.pins.pins, pins, may_release);
+        let (new_marks, old_marks) = replace_own(&mut catalog.marks, marks, may_release);
+        for backup in &mut listing.backups {
+            backup.pins = listing.pins.on(backup.id());
+        }
+        Self { new_pins, new_marks, old_pins, old_marks }
+    }
+
+    /// Stores the changes. Another host may be making the same ones.
+    pub(crate) async fn store(
+        &self,
+        repository: &Repository,
+        cluster: &ClusterName,
+    ) -> Result<(), RepositoryError> {
+        use RepositoryError::{NoSuchBackup, NoSuchMark, NoSuchPin};
+        let accept_missing = |error| match error {
+            NoSuchBackup { .. } | NoSuchPin { .. } | NoSuchMark { .. } => Ok(()),
+            error => Err(error),
+        };
+        for (name, pin) in &self.new_pins {
+            repository.pin(cluster, name, pin).await.or_else(accept_missing)?;
+        }
+        for (name, mark) in &self.new_marks {
+            repository.set_mark(cluster, name, mark).await?;
+        }
+        // A hold that object lock protects only keeps data longer, and a later run removes it.
+        for name in &self.old_pins {
+            let _ = repository.remove_pin(cluster, name).await;
+        }
+        for name in &self.old_marks {
+            let _ = repository.remove_mark(cluster, name).await;
+        }
+        Ok(())
+    }
+}
+
+/// Makes the holds among `stored` equal to `wanted`. Returns the added and the removed ones.
+fn replace_own<T: Clone>(
+    stored: &mut Vec<(PinName, T)>,
+    wanted: Vec<(PinName, T)>,
+    may_release: bool,
+) -> (Vec<(PinName, T)>, Vec<PinName>) {
+    let is_released = |(name, _): &mut (PinName, T)| {
+        may_release
+            && name.to_string().starts_with(HOLD_PREFIX)
+            && wanted.iter().all(|(wanted, _)| wanted != name)
+    };
+    let removed = stored.extract_if(.., is_released).map(|(name, _)| name).collect();
+    let kept = stored.len();
+    for hold in wanted {
+        if stored.iter().all(|(name, _)| *name != hold.0) {
+            stored.push(hold);
+        }
+    }
+    (stored[kept..].to_vec(), removed)
+}
+
+/// The backup after a loss is pinned too: it shows the loss, and the user confirms it by name.
+fn list_pins<'l>(
+    listing: &Listing,
+    losses: impl Iterator<Item = &'l Loss>,
+    now: Timestamp,
+) -> Vec<(PinName, Pin)> {
+    let mut pins = Vec::new();
+    for loss in losses {
+        let sides = [listing.find_last_before(loss), listing.get(loss.after.backup)];
+        for id in sides.into_iter().flatten().map(ListedBackup::id) {
+            let mut pin = Pin::new(id, Some(NOTE.to_owned()), Some("lifeboat".to_owned()), now);
+            pin.loss = Some(loss.clone()).filter(|it| it.is_open() && id == it.after.backup);
+            pins.push((format!("{HOLD_PREFIX}{id}").parse().expect("it is a valid name"), pin));
+        }
+    }
+    pins
+}
+
+impl Listing {
+    /// The last usable backup before the loss.
+    pub(super) fn find_last_before(&self, loss: &Loss) -> Option<&ListedBackup> {
+        let is_usable = |backup: &&ListedBackup| backup.unfit_reason().is_none();
+        let mut earlier = self.backups.iter().filter(|backup| !loss.precedes(&backup.manifest));
+        self.get(loss.before.backup).filter(is_usable).or_else(|| earlier.find(is_usable))
+    }
+
+    /// Whether a backup that a loss needs has no pin yet.
+    pub fn lacks_loss_pins(&self, now: Timestamp) -> bool {
+        let wanted = list_pins(self, self.lineage.losses.list_held(now), now);
+        wanted.iter().any(|(name, _)| self.pins.pins.iter().all(|(stored, _)| stored != name))
+    }
+}
+
+impl Repository {
+    /// Pins and marks the points before all losses, and releases those of losses that have ended.
+    pub async fn hold_losses(
+        &self,
+        cluster: &ClusterName,
+        now: Timestamp,
+    ) -> Result<(), RepositoryError> {
+        let mut listing = self.backups(cluster).await?;
+        let mut catalog = self.history(cluster).await?;
+        Holds::plan(&mut listing, &mut catalog, now).store(self, cluster).await
+    }
+}

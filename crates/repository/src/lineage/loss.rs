@@ -1,0 +1,295 @@
+//! Losses of data: how they are described, and how many are held.
+
+use super::Evidence;
+use crate::{BackupId, Manifest, history::TimelineId, manifest::Etcd};
+use advice::{Advice, advise};
+use jiff::{SignedDuration, Timestamp};
+use serde::{Deserialize, Serialize};
+use std::fmt;
+use units::Revision;
+
+/// How long a mass deletion is reported, and the point before it is kept.
+pub const DELETION_KEPT_FOR: SignedDuration = SignedDuration::from_hours(45 * 24);
+
+/// How long a restore can be rolled back without a loss. The loss that it cured is held that long.
+pub(super) const ROLLBACK_WITHIN: SignedDuration = SignedDuration::from_hours(7 * 24);
+
+/// How many losses are held besides the first. Mass deletions are counted separately.
+const LATER_LOSSES_MAX: usize = 3;
+
+/// Deleting fewer keys is ordinary use, however small the cluster is.
+const DELETED_KEYS_MIN: u64 = 10;
+
+/// The rule for a mass deletion: fewer than half of the keys are left.
+pub fn is_mass_deletion(before: u64, after: u64) -> bool {
+    after.saturating_mul(2) < before && before - after >= DELETED_KEYS_MIN
+}
+
+/// The number of keys at one revision.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeyCounts {
+    /// All keys.
+    pub keys: u64,
+    /// Those with a lease, if that is known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub leased_keys: Option<u64>,
+}
+
+impl KeyCounts {
+    /// The keys that cannot expire, or all if that is not known.
+    pub fn lasting(self) -> u64 {
+        self.keys.saturating_sub(self.leased_keys.unwrap_or(0))
+    }
+
+    /// This count and the other, without leased keys if both know them.
+    pub(super) fn pair_with(self, other: Self) -> (u64, u64) {
+        match self.leased_keys.and(other.leased_keys) {
+            Some(_) => (self.lasting(), other.lasting()),
+            None => (self.keys, other.keys),
+        }
+    }
+
+    /// Whether the step from the earlier count to this one is a mass deletion.
+    pub fn lacks_most_of(self, earlier: Self) -> bool {
+        let (after, before) = self.pair_with(earlier);
+        is_mass_deletion(before, after)
+    }
+}
+
+impl Etcd {
+    /// The number of keys in the backup.
+    pub fn count_keys(&self) -> KeyCounts {
+        let leased_keys = self.profile.as_ref().map(|profile| profile.leased_keys);
+        KeyCounts { keys: self.live_keys, leased_keys }
+    }
+}
+
+/// What a loss records of a backup, which may be gone later.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupSummary {
+    /// Its name.
+    pub backup: BackupId,
+    /// Its [position](Manifest::position).
+    pub time: Timestamp,
+    /// Its revision.
+    pub revision: Revision,
+    /// Its keys.
+    #[serde(flatten)]
+    pub counts: KeyCounts,
+}
+
+impl BackupSummary {
+    pub(super) fn of(manifest: &Manifest) -> Self {
+        let (backup, time, etcd) = (manifest.id, manifest.position(), &manifest.etcd);
+        Self { backup, time, revision: etcd.revision, counts: etcd.count_keys() }
+    }
+}
+
+/// How data was lost.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum LossKind {
+    /// etcd started empty, or with other data.
+    Reset,
+    /// etcd returned to an earlier state, as with an old disk.
+    RolledBack,
+    /// Clients deleted most keys, which is often intended.
+    Deleted,
+    /// Nothing shows that the data continues.
+    #[serde(other)]
+    Unknown,
+}
+
+/// The last point of history that belongs to the data before a loss.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct HistoryEnd {
+    /// Its timeline.
+    pub timeline: TimelineId,
+    /// Its revision.
+    pub revision: Revision,
+    /// Until when the cluster had it. `None` if the loss is somewhere in the history up to here.
+    pub until: Option<Timestamp>,
+}
+
+/// A loss of data that nobody has confirmed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Loss {
+    /// What happened.
+    pub kind: LossKind,
+    /// What shows it.
+    pub evidence: Evidence,
+    /// The last backup before the loss.
+    pub before: BackupSummary,
+    /// The first backup after it.
+    pub after: BackupSummary,
+    /// When the data was restored. The loss is reopened if that turns out to be a rehearsal.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restored: Option<Timestamp>,
+    /// The history after `before`.
+    #[serde(skip)]
+    pub history: Option<HistoryEnd>,
+}
+
+impl Loss {
+    pub(super) fn new(
+        kind: LossKind,
+        evidence: Evidence,
+        before: BackupSummary,
+        after: BackupSummary,
+    ) -> Self {
+        Self { kind, evidence, before, after, restored: None, history: None }
+    }
+
+    /// Whether `latest` means the last point before it.
+    pub fn is_certain(&self) -> bool {
+        matches!(self.kind, LossKind::Reset | LossKind::RolledBack)
+    }
+
+    /// Whether the backup has the cluster's data from after the loss.
+    pub fn precedes(&self, backup: &Manifest) -> bool {
+        backup.position() > self.before.time
+    }
+
+    /// The last revision that is known to be from before the loss.
+    pub fn last_good_revision(&self) -> Revision {
+        self.history
+            .filter(|end| end.until.is_some())
+            .map_or(self.before.revision, |it| it.revision)
+    }
+
+    /// That point, as `--at` takes it.
+    pub fn name_last_good_point(&self) -> String {
+        match self.last_good_revision() {
+            revision if revision == self.before.revision => shorten(self.before.backup),
+            revision => format!("{}@{revision}", self.before.backup),
+        }
+    }
+
+    /// The commands that restore the data, or confirm all changes up to the backup `confirmed`.
+    pub fn advice(&self, confirmed: BackupId) -> Advice {
+        let (point, confirm) = (self.name_last_good_point(), "lifeboat prune --first-after-reset");
+        let (recover, confirmed) = ("lifeboat recover run --allow-healthy", shorten(confirmed));
+        advise!("{}").about(match self.kind {
+            LossKind::Reset | LossKind::RolledBack => format!(
+                "`latest` is the last point before that, and `{recover}` restores it; if the \
+                 change was intended, confirm it: `{confirm} {confirmed}`"
+            ),
+            LossKind::Unknown => format!(
+                "`{recover} --at {point}` restores the last point before that; if the change was \
+                 intended, confirm it: `{confirm} {confirmed}`"
+            ),
+            LossKind::Deleted => format!(
+                "pass `--at {point}` to `lifeboat undelete` or to a \
+                 restore; if the change was intended, take a backup and confirm it: `{confirm} latest`"
+            ),
+        })
+    }
+
+    pub(super) fn is_open(&self) -> bool {
+        self.kind != LossKind::Deleted && self.restored.is_none()
+    }
+
+    pub(super) fn has_expired(&self, now: Timestamp) -> bool {
+        match self.kind {
+            LossKind::Deleted => now.duration_since(self.after.time) > DELETION_KEPT_FOR,
+            _ => self.restored.is_some_and(|time| now.duration_since(time) > ROLLBACK_WITHIN),
+        }
+    }
+}
+
+/// A backup's name without its leading zeros, which commands accept too.
+fn shorten(backup: BackupId) -> String {
+    match backup.at_least() {
+        0 => backup.to_string(),
+        _ => backup.to_string().trim_start_matches('0').to_owned(),
+    }
+}
+
+impl fmt::Display for Loss {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let time = self.history.and_then(|end| end.until).unwrap_or(self.before.time);
+        let (before, after) = (self.before.counts.keys, self.after.counts.keys);
+        let what = match self.kind {
+            LossKind::Reset => "was emptied or replaced",
+            LossKind::RolledBack => "went back to older data",
+            LossKind::Unknown => "may have been emptied or replaced",
+            LossKind::Deleted => {
+                let end = self.after.time.checked_add(DELETION_KEPT_FOR).unwrap_or(Timestamp::MAX);
+                return write!(
+                    f,
+                    "most keys are gone, by a deletion or a restore: etcd had {before}; the point at {time:.0} is kept until {}",
+                    end.strftime("%F")
+                );
+            }
+        };
+        let why = match (self.evidence, self.kind) {
+            (Evidence::Revision, _) => format!(
+                "the revision has fallen from {} to {}",
+                self.last_good_revision(),
+                self.after.revision
+            ),
+            (Evidence::Keys, LossKind::Unknown) => "hardly any earlier key is left".into(),
+            (Evidence::KubernetesUid, _) => "it has another Kubernetes cluster".into(),
+            (Evidence::ClusterId, _) => "it has another cluster ID".into(),
+            (Evidence::Host, _) => "it is on another host".into(),
+            _ => "its keys do not match the earlier ones".into(),
+        };
+        write!(f, "etcd {what} after {time:.0}: {why}")?;
+        // All keys may be in history, after a backup that is empty.
+        if before > 0 {
+            write!(f, "; the backup before has {before} keys, and the next has {after}")?;
+        }
+        Ok(())
+    }
+}
+
+/// The losses of a cluster that are held, the oldest first.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Losses(pub(super) Vec<Loss>);
+
+impl Losses {
+    /// Whether nothing is held.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// The losses that are held at that time.
+    pub fn list_held(&self, now: Timestamp) -> impl Iterator<Item = &Loss> {
+        self.0.iter().filter(move |loss| !loss.has_expired(now))
+    }
+
+    /// The losses that must be restored or confirmed.
+    pub fn list_open(&self) -> impl DoubleEndedIterator<Item = &Loss> {
+        self.0.iter().filter(|loss| loss.is_open())
+    }
+
+    /// The loss that is reported: the first that is certain, or else the first.
+    pub fn find_reported(&self) -> Option<&Loss> {
+        self.list_open().find(|loss| loss.is_certain()).or_else(|| self.list_open().next())
+    }
+
+    /// The loss before which `latest` ends.
+    pub fn find_certain(&self) -> Option<&Loss> {
+        self.find_reported().filter(|loss| loss.is_certain())
+    }
+
+    /// The mass deletions whose keys are not back in that backup.
+    pub fn list_deletions(&self, backup: &Manifest, now: Timestamp) -> impl Iterator<Item = &Loss> {
+        self.list_held(now).filter(move |loss| {
+            let (keys, before) = backup.etcd.count_keys().pair_with(loss.before.counts);
+            let is_back = backup.position() > loss.after.time && keys >= before - before / 10;
+            loss.kind == LossKind::Deleted && !is_back
+        })
+    }
+
+    /// Adds a loss. The first one usually precedes the real data, so others make room.
+    pub(super) fn add(&mut self, loss: Loss) {
+        let class = |it: &Loss| (it.kind == LossKind::Deleted, it.is_certain(), it.is_open());
+        let own = class(&loss);
+        self.0.insert(self.0.partition_point(|it| it.after.time <= loss.after.time), loss);
+        let peers: Vec<_> = (0..self.0.len()).filter(|at| class(&self.0[*at]) == own).collect();
+        if peers.len() > 1 + LATER_LOSSES_MAX {
+            self.0.remove(peers[1]);
+        }
+    }
+}

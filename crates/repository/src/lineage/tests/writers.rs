@@ -1,0 +1,224 @@
+//! A simulated etcd, and writers that record their judgement.
+
+use super::*;
+use units::Revision;
+
+#[derive(Clone, Default)]
+struct Disk {
+    revision: i64,
+    /// The stamp of each key, and whether it has a lease.
+    keys: BTreeMap<String, (KeyStamp, bool)>,
+    restore: Option<RestoreOrigin>,
+    id: u32,
+}
+
+impl Disk {
+    fn put(&mut self, name: String, has_lease: bool) {
+        self.revision += 1;
+        let new =
+            KeyStamp { created: self.revision, name_length: name.len(), version: 0, modified: 0 };
+        let (stamp, _) = self.keys.entry(name).or_insert((new, has_lease));
+        (stamp.version, stamp.modified) = (stamp.version + 1, self.revision);
+    }
+
+    fn delete(&mut self, prefix: &str) {
+        self.revision += 1;
+        self.keys.retain(|name, _| !name.starts_with(prefix));
+    }
+}
+
+#[derive(Default)]
+struct Site {
+    disk: Disk,
+    saved: Disk,
+    host: u32,
+    hours: i64,
+    is_old_release: bool,
+    prunes: bool,
+    manifests: Vec<Manifest>,
+    annotations: Annotations,
+    /// The backup that followed `good`.
+    good: Option<BackupId>,
+}
+
+impl Site {
+    /// Starts with 100 routes and ten heartbeat keys, and runs the words of the script.
+    fn run(script: &str, prunes: bool) -> Self {
+        let mut site = Self { prunes, ..Self::default() };
+        site.disk.revision = 1;
+        for word in format!("routes beats {script}").split(' ') {
+            site.take(word);
+        }
+        site
+    }
+
+    fn now(&self) -> Timestamp {
+        "2026-01-01T00:00:00Z".parse::<Timestamp>().unwrap()
+            + SignedDuration::from_hours(self.hours)
+    }
+
+    fn take(&mut self, word: &str) {
+        let disk = &mut self.disk;
+        match word {
+            "routes" => (0..100).for_each(|n| disk.put(format!("/routes/{n}"), false)),
+            "beats" => (0..200).for_each(|n| disk.put(format!("/nodes/{}", n % 10), false)),
+            "few" => (0..3).for_each(|n| disk.put(format!("/few/{n}"), false)),
+            "sessions" => (0..500).for_each(|n| disk.put(format!("/sessions/{n}"), true)),
+            "churn" => {
+                (0..900).for_each(|_| disk.put("/tmp".into(), true));
+                disk.delete("/tmp");
+            }
+            "expire" => disk.delete("/sessions/"),
+            "delete" => disk.delete("/routes/"),
+            "empty" => *disk = Disk { revision: 1, id: disk.id, ..Disk::default() },
+            "new-id" => disk.id += 1,
+            "save" => self.saved = disk.clone(),
+            "swap" => std::mem::swap(disk, &mut self.saved),
+            "restore" | "restore-unbumped" => {
+                let from = Revision(self.saved.revision);
+                let to = if word == "restore" {
+                    disk.revision.max(from.0) + 1_000_000_000
+                } else {
+                    from.0
+                };
+                let restore = Some(RestoreOrigin { from, to: Revision(to) });
+                let mut restored = Disk { revision: to, restore, ..self.saved.clone() };
+                let bump = KeyStamp { created: 0, name_length: 0, version: 0, modified: 0 };
+                restored.keys.insert(String::new(), (bump, false));
+                self.saved = std::mem::replace(disk, restored);
+            }
+            "new-host" => self.host += 1,
+            "first-host" => self.host = 0,
+            "month" => self.hours += 31 * 24,
+            "old-release" => self.is_old_release ^= true,
+            "confirm" => self.annotations.confirmed.extend(self.manifests.last().map(|it| it.id)),
+            "b" => _ = self.back_up(),
+            "good" => self.good = Some(self.back_up()),
+            _ => panic!("unknown word {word}"),
+        }
+    }
+
+    fn back_up(&mut self) -> BackupId {
+        self.hours += 1;
+        let Disk { revision, keys, restore, id } = &self.disk;
+        let text =
+            format!("http://127.0.0.1:2379 id{id} http://localhost:2380 host=h{}", self.host);
+        let mut manifest = backup(0, &text, self.manifests.last().map(|it| it.id));
+        manifest.id = BackupId::new(revision.cast_unsigned(), self.now());
+        (manifest.started, manifest.finished) = (self.now(), self.now());
+        (manifest.etcd.revision, manifest.etcd.live_keys) =
+            (Revision(*revision), keys.len() as u64);
+        if !self.is_old_release {
+            let mut sampler = ProfileSampler::default();
+            keys.values().for_each(|(stamp, has_lease)| sampler.add(*stamp, *has_lease));
+            manifest.etcd.profile = Some(sampler.finish(*restore));
+            manifest.lineage = judge_next(&self.manifests, &self.annotations, &manifest, None).0;
+        }
+        let json = serde_json::to_string(&manifest).unwrap();
+        assert!(!json.contains("routes"), "{json}");
+        self.manifests.push(serde_json::from_str(&json).unwrap());
+        if self.prunes {
+            // The last three stand for the policy and the evidence of recent changes.
+            let lineage = self.trace();
+            let held = lineage.losses.list_held(self.now());
+            let mut kept = Vec::from_iter(held.flat_map(|it| [it.before.backup, it.after.backup]));
+            kept.extend(self.manifests.iter().rev().take(3).map(|it| it.id));
+            self.manifests.retain(|it| kept.contains(&it.id));
+        }
+        manifest.id
+    }
+
+    fn trace(&self) -> Lineage {
+        Lineage::of(&self.manifests, &self.annotations, self.now())
+    }
+}
+
+#[test]
+fn losses_last_until_they_are_restored_or_confirmed() {
+    use LossKind::{Deleted, Reset, RolledBack, Unknown};
+    for (script, expected) in [
+        ("b beats b routes b month churn b", None),
+        ("b new-host beats b b new-host b", None),
+        ("sessions b expire b b", None),
+        ("good empty b beats beats b b b month b b b", Some(Reset)),
+        ("good empty beats beats b b b b month b", Some(Reset)),
+        ("good empty new-id new-host beats beats b b b b", Some(Reset)),
+        ("good empty churn b b b b", Some(Unknown)),
+        ("save routes good swap b churn b b b month b", Some(RolledBack)),
+        ("save routes good swap churn b b b b", Some(RolledBack)),
+        ("good empty beats beats b old-release b b b b old-release b b b b", Some(Reset)),
+        ("good old-release empty b churn b b b b old-release b b b b", Some(Reset)),
+        ("good empty b confirm b b", None),
+        ("good empty beats b b b confirm b b b b", None),
+        ("b empty b confirm routes good empty b b b b", Some(Reset)),
+        // The volume is mounted again.
+        ("b save empty b b b swap b b b b", None),
+        ("b save empty b swap beats good swap b b b b", Some(Reset)),
+        ("b save empty beats b b b restore b b b b month b", None),
+        ("save b routes b restore-unbumped b b b b", None),
+        ("save b routes b swap new-id b b b b", None),
+        ("save restore save routes good empty b swap b b b", Some(Reset)),
+        // The wrong point is restored.
+        ("good empty beats b save restore b b b b month b", Some(Reset)),
+        ("save routes good swap beats b save restore b b b b", Some(RolledBack)),
+        // A restore is rolled back.
+        ("save b restore b swap beats b b b b", None),
+        ("b save empty beats b restore good swap b b b b", Some(Reset)),
+        // A second loss resembles the first. Or the restore was a rehearsal on another host.
+        ("b save empty b restore b routes good empty b b b b", Some(Reset)),
+        ("good save empty beats b restore new-host b swap first-host b b b b", Some(Reset)),
+        // The emptied etcd repeats the first writes, but lacks a few later ones.
+        ("empty beats b confirm few good empty b beats beats b b b b", Some(Reset)),
+        ("empty beats b confirm save routes good empty b restore b b", Some(Deleted)),
+        ("good delete b b b month b", Some(Deleted)),
+        ("good delete b month month b", None),
+        ("good delete b routes b", None),
+        ("good delete b b confirm", None),
+    ] {
+        for prunes in [false, true] {
+            let site = Site::run(script, prunes);
+            let (lineage, newest) = (site.trace(), site.manifests.last().unwrap());
+            let losses = &lineage.losses;
+            let loss = losses.find_reported().or(losses.list_deletions(newest, site.now()).next());
+            let found = loss.map(|loss| (loss.kind, Some(loss.before.backup)));
+            assert_eq!(found, expected.map(|kind| (kind, site.good)), "{script} ({prunes})");
+            assert!(loss.is_none() || site.manifests.iter().any(|it| Some(it.id) == site.good));
+        }
+    }
+}
+
+#[test]
+fn nightly_resets_hold_the_first_loss_and_the_last_three() {
+    let nights = (0..12).map(|night| format!(" empty b{} routes b b", " churn".repeat(night)));
+    let site = Site::run(&format!("good{}", String::from_iter(nights)), true);
+    let lineage = site.trace();
+    assert_eq!(lineage.losses.list_open().count(), 4);
+    assert_eq!(lineage.losses.find_reported().map(|it| it.before.backup), site.good);
+    assert!(site.manifests.len() <= 4 * 2 + 3, "{}", site.manifests.len());
+}
+
+#[test]
+fn default_addresses_on_two_hosts_are_a_shared_name() {
+    let site = Site::run("b save empty new-host beats b swap first-host b", false);
+    assert!(find_shared(&site.manifests).is_some_and(|it| it.is_concurrent));
+}
+
+#[test]
+fn unknown_values_of_a_later_release_count_as_a_loss() {
+    let site = Site::run("good empty b", false);
+    let json = serde_json::to_string(&site.manifests).unwrap();
+    let json = json.replace("\"reset\"", "\"later\"").replace(":\"revision\"", ":\"later\"");
+    let lineage = trace(&serde_json::from_str::<Vec<Manifest>>(&json).unwrap());
+    assert_eq!(lineage.losses.find_reported().map(|it| it.kind), Some(LossKind::Unknown));
+}
+
+#[test]
+fn a_pin_remembers_a_loss_that_an_earlier_release_has_dropped_from_the_manifests() {
+    let mut site = Site::run("good empty beats beats b b", false);
+    site.annotations.pinned = site.trace().losses.0;
+    for manifest in &mut site.manifests {
+        (manifest.lineage, manifest.etcd.profile) = (None, None);
+    }
+    site.take("b");
+    assert_eq!(site.trace().losses.find_certain().map(|it| it.before.backup), site.good);
+}

@@ -1,0 +1,372 @@
+//! Follows a cluster's backups in order, sorts them into lines, and opens and ends losses.
+//!
+//! ```text
+//!   A A B B      a loss, a restore or another cluster, as `relate` decides
+//!   A A B A      a restore and its rollback, or a lost volume that is back
+//!   A B A B      two clusters: see `sharing`
+//! ```
+
+use super::{
+    BackupSummary, Evidence, Lineage, LineageState, Loss, LossKind, Observation, Relation,
+    loss::ROLLBACK_WITHIN, relate, sharing::Step,
+};
+use crate::{BackupId, Manifest};
+use jiff::{SignedDuration, Timestamp};
+
+/// How many lines a backup is compared with.
+const LINES_MAX: usize = 16;
+
+/// Deletions within this time count as one.
+const DECLINE_WITHIN: SignedDuration = SignedDuration::from_hours(7 * 24);
+
+#[derive(Clone, Copy)]
+struct Line<'a> {
+    number: usize,
+    cluster: usize,
+    /// Whether it started with a restore.
+    is_restored: bool,
+    end: &'a Manifest,
+}
+
+/// A line, and how a backup relates to its end.
+#[derive(Clone, Copy)]
+struct Comparison<'a> {
+    line: Line<'a>,
+    relation: Relation,
+    evidence: Evidence,
+}
+
+impl Comparison<'_> {
+    /// Whether the data itself shows that the backup continues the line.
+    fn is_confirmed(&self) -> bool {
+        self.relation == Relation::Continues
+            && matches!(self.evidence, Evidence::Hash | Evidence::Keys)
+    }
+}
+
+pub(super) struct Tracer<'a> {
+    /// The backups that the user has confirmed, with their positions.
+    confirmed: Vec<(BackupId, Timestamp)>,
+    pinned: Vec<Loss>,
+    /// The line of the last backup is first.
+    lines: Vec<Line<'a>>,
+    /// All backups that were added.
+    seen: Vec<&'a Manifest>,
+    state: LineageState,
+    lineage: Lineage,
+}
+
+impl<'a> Tracer<'a> {
+    pub(super) fn new(confirmed: Vec<(BackupId, Timestamp)>, pinned: Vec<Loss>) -> Self {
+        let (state, lineage) = Default::default();
+        Self { confirmed, pinned, lines: Vec::new(), seen: Vec::new(), state, lineage }
+    }
+
+    pub(super) fn state(&self) -> &LineageState {
+        &self.state
+    }
+
+    pub(super) fn last_position(&self) -> Option<Timestamp> {
+        self.lineage.newest.map(|newest| newest.time)
+    }
+
+    pub(super) fn finish(self) -> Lineage {
+        let LineageState { losses, recovered, .. } = self.state;
+        Lineage { losses, recovered, ..self.lineage }
+    }
+
+    /// Judges the next backup. Returns `None` if it does not show the cluster's current state.
+    pub(super) fn add(
+        &mut self,
+        backup: &'a Manifest,
+        position: Timestamp,
+        same_hash: Option<bool>,
+    ) -> Option<(Relation, Evidence)> {
+        let comparisons = self.compare(backup, same_hash);
+        if backup.lineage.is_none() && is_outdated(backup, &comparisons) {
+            return None;
+        }
+        let summary = BackupSummary { time: position, ..BackupSummary::of(backup) };
+        let number = self.lineage.steps.len();
+        let mut line = Line { number, cluster: number, is_restored: false, end: backup };
+        let mut judged = (Relation::Continues, Evidence::Missing);
+        let mut has_moved = false;
+        let is_own = |it: &&Comparison<'_>| {
+            it.relation != Relation::AnotherCluster && it.evidence != Evidence::Missing
+        };
+        if let Some(last) = comparisons.iter().find(is_own) {
+            let resumed = find_resumed(last, &comparisons);
+            judged = self.judge(backup, summary, last, resumed);
+            (line.cluster, line.is_restored) = (last.line.cluster, judged.0 == Relation::Restored);
+            has_moved = line.is_restored
+                && resumed.is_none()
+                && Observation::of(backup).has_moved_from(&Observation::of(last.line.end));
+            if let Some(known) =
+                resumed.or(Some(last).filter(|it| it.relation == Relation::Continues))
+            {
+                line = Line { end: backup, ..known.line };
+            }
+        } else if let Some(other) = comparisons.first() {
+            (judged, self.state.peak) = ((other.relation, other.evidence), None);
+            // A file may be of any cluster, so it does not show that the name is shared.
+            if !other.line.end.is_of_live_cluster() || other.evidence == Evidence::Missing {
+                line.cluster = other.line.cluster;
+            }
+        }
+        if let Some(record) = &backup.lineage {
+            self.state.clone_from(&record.state);
+        } else if let Some(loss) = self.pinned.iter().find(|loss| loss.after.backup == backup.id) {
+            self.state.losses.0.retain(|known| known.after.backup != backup.id);
+            self.state.losses.add(loss.clone());
+        }
+        self.drop_ended_losses(position);
+        self.lines.retain(|known| known.number != line.number);
+        self.lines.truncate(LINES_MAX - 1);
+        self.lines.insert(0, line);
+        self.seen.push(backup);
+        self.lineage.newest = Some(summary);
+        self.lineage.steps.push(Step::new(backup, (line.number, line.cluster), has_moved));
+        Some(judged)
+    }
+
+    /// Compares the backup with the end of each line, as far as that can change the result.
+    fn compare(&self, backup: &Manifest, same_hash: Option<bool>) -> Vec<Comparison<'a>> {
+        let (own, mut comparisons) = (Observation::of(backup), Vec::new());
+        let recorded = backup.lineage.as_ref().map(|record| (record.relation, record.evidence));
+        for &line in &self.lines {
+            let is_previous = backup.previous == Some(line.end.id);
+            let is_in_conflict = backup.conflicts_with == Some(line.end.id);
+            let same_hash = same_hash.filter(|_| is_previous).or(is_in_conflict.then_some(false));
+            let (relation, evidence) = match recorded {
+                Some((Relation::Continues, evidence @ (Evidence::Hash | Evidence::Keys)))
+                    if is_previous =>
+                {
+                    (Relation::Continues, evidence)
+                }
+                _ => relate(&Observation::of(line.end), &own, same_hash),
+            };
+            comparisons.push(Comparison { line, relation, evidence });
+            if comparisons[0].is_confirmed() {
+                break;
+            }
+        }
+        comparisons
+    }
+
+    /// Updates the losses for a backup that follows `last`, and may continue an earlier line.
+    fn judge(
+        &mut self,
+        backup: &Manifest,
+        summary: BackupSummary,
+        last: &Comparison<'a>,
+        resumed: Option<&Comparison<'a>>,
+    ) -> (Relation, Evidence) {
+        let (mut relation, mut evidence) = (last.relation, last.evidence);
+        let before = BackupSummary::of(last.line.end);
+        let is_behind = |line: &Line<'_>| {
+            line.end.etcd.cluster_id == backup.etcd.cluster_id
+                && line.end.etcd.revision > summary.revision
+        };
+        if relation != Relation::Continues
+            && (is_behind(&last.line) || resumed.is_none() && self.lines.iter().any(is_behind))
+        {
+            self.lineage.restarts.push(backup.id);
+        }
+        if let Some(resumed) = resumed
+            && self.accept_return(backup, last, resumed.line)
+        {
+            self.lineage
+                .rollbacks
+                .extend((summary.revision < before.revision).then_some(backup.id));
+            (self.state.recovered, self.state.peak) = (Some(summary.time), None);
+            return (Relation::RolledBack, resumed.evidence);
+        }
+        if relation == Relation::Restored
+            && evidence != Evidence::Revision
+            && self.is_from_old_disk(backup)
+        {
+            (relation, evidence) = (Relation::RolledBack, Evidence::ClusterId);
+        } else if let Some((lost, evidence)) =
+            self.end_restored_losses(backup, summary.time, last.line.end)
+        {
+            (self.state.recovered, self.state.peak) = (Some(summary.time), None);
+            // The restored point may be much older than the last one before the loss.
+            self.follow_key_count(lost, summary);
+            return (Relation::Restored, evidence);
+        }
+        let kind = match relation {
+            Relation::Continues | Relation::AnotherCluster => None,
+            Relation::Restored => {
+                self.state.recovered = Some(summary.time);
+                None
+            }
+            Relation::Reset => Some(LossKind::Reset),
+            Relation::RolledBack => Some(LossKind::RolledBack),
+            Relation::Unknown => Some(LossKind::Unknown),
+        };
+        match kind {
+            Some(kind) => {
+                if self.lineage.restarts.last() != Some(&backup.id)
+                    && evidence != Evidence::Revision
+                {
+                    self.lineage.restarts.push(backup.id);
+                }
+                self.state.losses.add(Loss::new(kind, evidence, before, summary));
+                self.state.peak = None;
+            }
+            None => self.follow_key_count(before, summary),
+        }
+        (relation, evidence)
+    }
+
+    /// Returns true if the return from the `last` line to another loses nothing to be reported.
+    fn accept_return(&mut self, backup: &Manifest, last: &Comparison<'a>, to: Line<'a>) -> bool {
+        let [own, left, resumed] = [backup, last.line.end, to.end].map(Observation::of);
+        let losses = &mut self.state.losses.0;
+        if let Some(at) = losses.iter().position(|it| it.is_open() && it.before.backup == to.end.id)
+        {
+            // An emptied etcd can also seem to continue its old line, so every key must be back.
+            let (keys, before) = backup.etcd.count_keys().pair_with(to.end.etcd.count_keys());
+            let is_back = last.evidence == Evidence::KubernetesUid
+                && last.relation == Relation::Reset
+                || keys >= before
+                    && resumed
+                        .compare_keys(&own)
+                        .is_some_and(|it| it.survivors > 0 && it.gone == 0);
+            if is_back {
+                let later = losses.split_off(at);
+                losses.extend(later.into_iter().filter(|loss| !loss.is_open()));
+            }
+            return is_back;
+        }
+        let end = to.end.position();
+        let mut is_after_loss = false;
+        for loss in losses.iter_mut().filter(|it| it.restored > Some(end) && it.after.time <= end) {
+            is_after_loss = true;
+            // The restore was a rehearsal elsewhere, so it has not ended the loss.
+            if own.has_moved_from(&left) && !own.has_moved_from(&resumed) {
+                loss.restored = None;
+            }
+        }
+        let served = self.state.recovered.map(|time| last.line.end.position().duration_since(time));
+        last.line.is_restored
+            && last.relation != Relation::Continues
+            && to.number < last.line.number
+            && served.is_some_and(|served| served <= ROLLBACK_WITHIN)
+            && !is_after_loss
+            && !own.lacks_most_of(&left)
+            && !own.lacks_most_of(&resumed)
+    }
+
+    /// Data from before a restore has other IDs, like restored data, but an earlier line has them.
+    fn is_from_old_disk(&self, backup: &Manifest) -> bool {
+        let own = Observation::of(backup);
+        self.lines.iter().any(|line| own.has_origin_of(&Observation::of(line.end)))
+    }
+
+    /// Ends the first open loss whose data the backup has restored, and all later ones. Returns
+    /// the last backup before it.
+    fn end_restored_losses(
+        &mut self,
+        backup: &Manifest,
+        time: Timestamp,
+        last: &Manifest,
+    ) -> Option<(BackupSummary, Evidence)> {
+        self.state.losses.list_open().next()?;
+        let (own, last) = (Observation::of(backup), Observation::of(last));
+        // A reset changes the Kubernetes UID, so ask without it whether there was a restore.
+        let restored = relate(&Observation { kubernetes_uid: None, ..last.clone() }, &own, None);
+        let descends = |from: &Observation<'_>| {
+            from.compare_keys(&own).is_some_and(|it| it.survivors > 0 && it.contradictions == 0)
+        };
+        let evidence_for = |loss: &Loss| {
+            let has_keys = !own.keys?.lacks_most_of(loss.before.counts);
+            let before = self.seen.iter().rfind(|seen| seen.id == loss.before.backup);
+            let Some(before) = before.map(|seen| Observation::of(seen)) else {
+                return (restored.0 == Relation::Restored && has_keys).then_some(restored.1);
+            };
+            let (relation, evidence) = relate(&before, &own, None);
+            let is_restored = restored.0 == Relation::Restored
+                || relation == Relation::Restored && !own.has_origin_of(&last);
+            let is_related = match before.compare_keys(&own) {
+                Some(keys) if keys.common + keys.foreign > 0 => keys.common > keys.foreign,
+                _ => has_keys,
+            };
+            // Another Kubernetes cluster, or an older disk of a cluster that was once restored.
+            let is_other = evidence == Evidence::KubernetesUid && relation != Relation::Continues
+                || relation == Relation::RolledBack && own.has_origin_of(&before);
+            let is_of_lost_data = descends(&last) && !(descends(&before) && has_keys);
+            (is_restored && is_related && !is_other && !is_of_lost_data).then_some(restored.1)
+        };
+        let losses = self.state.losses.0.iter().enumerate().filter(|(_, loss)| loss.is_open());
+        let (at, evidence) = losses.filter_map(|(at, it)| Some((at, evidence_for(it)?))).next()?;
+        for loss in self.state.losses.0[at..].iter_mut().filter(|loss| loss.is_open()) {
+            loss.restored = Some(time);
+        }
+        Some((self.state.losses.0[at].before, evidence))
+    }
+
+    fn follow_key_count(&mut self, before: BackupSummary, after: BackupSummary) {
+        let has_more = |first: &BackupSummary, second: &BackupSummary| {
+            let (first, second) = first.counts.pair_with(second.counts);
+            first > second
+        };
+        let recent = self.state.peak.filter(|peak| {
+            after.time.duration_since(peak.time) <= DECLINE_WITHIN && has_more(peak, &before)
+        });
+        let peak = recent.unwrap_or(before);
+        let is_deleted = after.counts.lacks_most_of(peak.counts);
+        if is_deleted {
+            let before = BackupSummary { counts: peak.counts, ..before };
+            self.state.losses.add(Loss::new(LossKind::Deleted, Evidence::Keys, before, after));
+        }
+        self.state.peak = Some(peak).filter(|peak| !is_deleted && has_more(peak, &after));
+    }
+
+    fn drop_ended_losses(&mut self, now: Timestamp) {
+        let losses = &mut self.state.losses.0;
+        let is_confirmed = |loss: &Loss| {
+            let covers = |(id, time): &(_, _)| *id == loss.after.backup || *time > loss.before.time;
+            self.confirmed.iter().any(covers)
+        };
+        if let Some(last) = losses.iter().rposition(is_confirmed) {
+            losses.drain(..=last);
+        }
+        losses.retain(|loss| !loss.has_expired(now));
+    }
+}
+
+/// Finds an earlier line that the backup continues better than the `last` one.
+fn find_resumed<'c, 'a>(
+    last: &Comparison<'a>,
+    all: &'c [Comparison<'a>],
+) -> Option<&'c Comparison<'a>> {
+    let continued = all.iter().filter(|it| it.relation == Relation::Continues);
+    let best = continued.rev().max_by_key(|it| (it.is_confirmed(), it.line.end.etcd.revision))?;
+    (!last.is_confirmed() && best.line.number != last.line.number).then_some(best)
+}
+
+/// Whether the backup may have older data than the last one, although the cluster has not.
+fn is_outdated(backup: &Manifest, comparisons: &[Comparison<'_>]) -> bool {
+    if backup.etcd.is_doubted() {
+        return true;
+    }
+    let Some(&Comparison { line: Line { end: last, .. }, relation, evidence }) =
+        comparisons.first()
+    else {
+        return false;
+    };
+    let has_fallen = backup.etcd.revision < last.etcd.revision;
+    if backup.is_of_live_cluster() {
+        // Concurrent backups can come from members that were not equally far.
+        let is_concurrent = backup.started < last.finished && last.started < backup.finished;
+        return has_fallen && is_concurrent;
+    }
+    // A file can be old data that was saved late, or be of any cluster.
+    let is_behind = |it: &Comparison<'_>| it.relation == Relation::RolledBack;
+    backup.started < last.started
+        || has_fallen && evidence != Evidence::KubernetesUid
+        || evidence == Evidence::ClusterId && comparisons[1..].iter().any(is_behind)
+        || relation == Relation::AnotherCluster
+        || evidence == Evidence::Missing
+}
