@@ -30,7 +30,7 @@ use super::{ListedBackup, Listing, find::latest_start};
 use crate::{
     BackupId, ClusterName, Repository, RepositoryError,
     layout::backups_folder,
-    lineage::{Loss, Losses, list_misdated},
+    lineage::{Loss, Losses, Observation, Relation, list_misdated, relate},
     newness::Newness,
 };
 use advice::{Advice, advise};
@@ -222,13 +222,18 @@ impl ListedBackup {
             true => other.manifest.finished,
             false => other.manifest.started,
         };
-        // A file may be of any cluster, so the lineage does not compare it with a running one.
-        let is_successor = self.manifest.is_of_live_cluster()
-            && other.manifest.etcd.cluster_id.is_none()
-            && self.timeline.times_anew == other.timeline.times_anew;
-        (self.timeline == other.timeline || is_successor)
-            && self.manifest.etcd.revision < other.manifest.etcd.revision
+        // The lineage judges the backups of one cluster. Between clusters, or after a file, what
+        // now serves under this name has taken the place of the earlier data.
+        let is_successor = || {
+            let [earlier, own] = [other, self].map(|backup| Observation::of(&backup.manifest));
+            self.manifest.is_of_live_cluster()
+                && self.timeline.times_anew == other.timeline.times_anew
+                && (earlier.cluster_id.is_none()
+                    || relate(&earlier, &own, None).0 == Relation::AnotherCluster)
+        };
+        self.manifest.etcd.revision < other.manifest.etcd.revision
             && data_end <= self.manifest.started
+            && (self.timeline == other.timeline || is_successor())
     }
 
     /// Its place in the order.
