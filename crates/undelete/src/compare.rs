@@ -4,6 +4,7 @@ use inspect::{FieldChange, content, list_field_changes};
 use serde_json::Value;
 
 use crate::{
+    collect::Role,
     object::{self, NODE_ASSIGNMENTS, NODES, SERVICES, VOLUMES},
     plan::{Action, ObjectId, SourcePoint},
     planner::{is_replaceable, is_rollout_history},
@@ -14,11 +15,16 @@ use crate::{
 /// replaces it.
 pub(crate) fn judge_existing(
     id: &ObjectId,
+    role: Role,
     [stored, live]: [&Value; 2],
     source: Option<&SourcePoint>,
 ) -> Action {
-    // Rollout history is judged with its workload.
-    if is_rollout_history(id, stored) {
+    // Rollout history is judged with its workload, and a volume with its claim. The changes of a
+    // needed object are not part of the selection.
+    if is_rollout_history(id, stored)
+        || id.resource == VOLUMES && role != Role::Selected
+        || role == Role::Needed && object::uid(stored) == object::uid(live)
+    {
         return Action::Exists;
     }
     let fields = differing_fields(id, stored, live);

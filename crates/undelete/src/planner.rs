@@ -341,18 +341,16 @@ impl Planner<'_> {
             });
             let source = Some(source).filter(|_| !backup.is_copy);
             let is_same = object::uid(existing) == object::uid(&it.value);
-            self.actions[position] =
-                match compare::judge_existing(&it.id, [&it.value, existing], source) {
-                    _ if dangles => Action::Relink,
-                    action if is_orphan && (is_same || action == Action::Exists) => Action::Relink,
-                    // Its changes are not a part of the selection, or of the change.
-                    _ if is_same && (it.role == Role::Needed || backup.is_undo) => Action::Exists,
-                    // A volume is judged with its claim.
-                    _ if it.id.resource == VOLUMES && it.role != Role::Selected => Action::Exists,
-                    // The claim of a copy gets its volume later.
-                    _ if backup.is_copy && it.id.resource == CLAIMS => Action::Exists,
-                    action => action,
-                };
+            let is_equivalent =
+                || is_same || is_rollout_history(&it.id, &it.value) || !differs(it, existing);
+            self.actions[position] = if dangles || is_orphan && is_equivalent() {
+                Action::Relink
+            } else if backup.is_undo && is_same || backup.is_copy && it.id.resource == CLAIMS {
+                // An undo ignores other changes, and the claim of a copy gets its volume later.
+                Action::Exists
+            } else {
+                compare::judge_existing(&it.id, it.role, [&it.value, existing], source)
+            };
         }
     }
 }

@@ -291,17 +291,12 @@ impl<'v> RawUndelete<'v> {
         let stored = read_stored(view, &item.kv);
         Ok(if object::is_terminating(&live) {
             terminating
-        } else if !stored.is_object()
-            || !live.is_object()
-            || object::is_disposable(id, &stored)
-            || item.role == Role::Needed && object::uid(&stored) == object::uid(&live)
-            || item.role != Role::Selected && id.resource == object::VOLUMES
-        {
+        } else if !stored.is_object() || !live.is_object() || object::is_disposable(id, &stored) {
             Action::Exists
         } else if Release::is_uninstalled(&live) && !Release::is_uninstalled(&stored) {
             EtcdSkip::ReleaseUninstalled.into()
         } else {
-            compare::judge_existing(id, [&stored, &live], Some(&self.plan.source))
+            compare::judge_existing(id, item.role, [&stored, &live], Some(&self.plan.source))
         })
     }
 
