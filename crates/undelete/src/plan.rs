@@ -469,6 +469,11 @@ pub enum Warning {
     )]
     Added { objects: Vec<ObjectId> },
     #[error(
+        "cannot check whether {} were added after this point: {cause}",
+        list_some(.resources, 5)
+    )]
+    AddedUnknown { resources: Vec<String>, cause: String },
+    #[error(
         "history does not cover this change, so it was found by comparing two stored states: the \
          plan may include other writes between these states, and lacks those that were overwritten"
     )]

@@ -29,6 +29,8 @@ pub struct Live {
     pub webhook_configurations: Vec<(ObjectId, Value)>,
     /// For an undo: claims and StatefulSets, by the uids of their owners.
     pub owners_of_data: HashMap<String, ObjectId>,
+    /// The namespaces in which these could not be listed, with the server's error. `None` is all.
+    pub unlisted: HashMap<Option<String>, String>,
     /// The uid of the kube-system namespace.
     pub cluster_uid: Option<String>,
 }

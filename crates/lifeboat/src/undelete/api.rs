@@ -11,7 +11,7 @@ use history::RestorePoint;
 use inspect::{Selection, View};
 use tokio::sync::OnceCell;
 use undelete::{
-    Action, Backup, Plan, Target, Warning,
+    Action, Backup, Plan, Target,
     api::{Client, dry_run, execute, find_added, find_lost, read_live},
 };
 
@@ -60,8 +60,7 @@ impl UndeleteArgs {
             backup.check_decrypted(&plan)?;
             dry_run(client, (&backup, &live), &mut plan).await?;
             if self.since.is_none() && self.to_namespace.is_none() {
-                let objects = find_added(client, &states[0].view, selection).await?;
-                plan.warnings.extend((!objects.is_empty()).then_some(Warning::Added { objects }));
+                plan.warnings.extend(find_added(client, &states[0].view, selection).await?);
             }
             if let Some(at) = before_deletion.filter(|_| plan.only_replaces()) {
                 render::print_plan(context, &plan, self.dry_run)?;

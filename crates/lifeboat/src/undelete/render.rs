@@ -91,10 +91,11 @@ pub(super) fn describe_restored(
     noun: &str,
 ) -> String {
     let (mut missing, mut outdated, mut reduced, mut rejected) = (0, 0, BTreeSet::new(), 0);
-    let (mut added, mut omitted) = (0, 0);
+    let (mut added, mut unlisted, mut omitted) = (0, 0, 0);
     for warning in plan.warnings.iter().chain(later) {
         match warning {
             Warning::Added { objects } => added += objects.len(),
+            Warning::AddedUnknown { resources, .. } => unlisted += resources.len(),
             Warning::NotSelected { count } => omitted += count,
             Warning::StillMissing { missing: names, .. } => missing += names.len(),
             Warning::PossiblyOutdated { count, .. }
@@ -119,6 +120,7 @@ pub(super) fn describe_restored(
         ("not deleted", count(|it| matches!(it, Action::Keep { .. }))),
         ("not selected", omitted),
         ("added since", added),
+        (if unlisted == 1 { "kind not checked" } else { "kinds not checked" }, unlisted),
         ("possibly outdated", outdated),
         ("still missing", missing),
         ("skipped", plan.problems().count()),

@@ -1,19 +1,20 @@
 //! `lifeboat undo` after ordinary bad changes, and what `undelete` reports after them.
 
 use serde_json::{Value, json};
-use testbed::Run;
+use testbed::{Run, until};
 
 use crate::{shop::items, world::World};
 
 #[test]
 fn bad_changes_are_undone() {
-    let world = World::start();
+    let mut world = World::start();
     an_apply_is_reverted_except_for_later_changes(&world);
     a_helm_upgrade_is_reverted_with_its_records(&world);
     a_forced_replacement_is_recreated(&world);
     a_webhook_that_rejects_everything_is_deleted_first(&world);
     a_removed_field_belongs_to_its_command(&world);
     a_helm_upgrade_includes_the_objects_of_its_deleted_crd(&world);
+    a_denied_listing_is_not_taken_for_an_empty_one(&mut world);
     data_is_never_deleted(&world);
     a_scale_down_gets_its_claims_back(&world);
     a_registered_node_keeps_its_address_range(&world);
@@ -184,6 +185,54 @@ fn a_helm_upgrade_includes_the_objects_of_its_deleted_crd(world: &World) {
         world.get("crd", "vaults.example.org/a");
         assert_eq!(world.helm_chart("crd", "values", &json!({})), json!({"crd": true}));
     }
+}
+
+/// Needs the CRD of the previous scenario.
+fn a_denied_listing_is_not_taken_for_an_empty_one(world: &mut World) {
+    let kubeconfig = world.plane.api().kubeconfig_of_operator().display().to_string();
+    let run = |line: &str| world.lifeboat(&format!("{line} --yes --kubeconfig {kubeconfig}"));
+    let allow = |verb: &str, resource: &str| {
+        let (role, account) = (format!("{verb}-{resource}"), "lifeboat:lifeboat-operator");
+        world.kubectl("rbac", &format!("create role {role} --verb={verb} --resource={resource}"));
+        let binding = format!("create rolebinding {role} --role={role} --serviceaccount={account}");
+        world.kubectl("rbac", &binding);
+        let user = format!("--as=system:serviceaccount:{account}");
+        let ask = || world.plane.kubectl(&["-nrbac", "auth", "can-i", verb, resource, &user]);
+        until("the role", || (ask().code == Some(0)).then_some(()), || ask().to_string());
+    };
+    world.create_namespace("rbac");
+    world.send("rbac", "create", &[config_map("app", &json!({}))]);
+    allow("get", "configmaps");
+    allow("get", "vaults.example.org");
+    allow("delete", "vaults.example.org");
+    allow("list", "statefulsets.apps");
+    // An object without fields would have no author, and would join the previous change.
+    let metadata = json!({"name": "a", "labels": {"app": "db"}});
+    let vault = json!({"apiVersion": "example.org/v1", "kind": "Vault", "metadata": metadata});
+    let new = config_map("new", &json!({"mode": "bad"}));
+    world.send("rbac", "create --field-manager=installer", &[vault, new]);
+    let change = world.latest_change("rbac");
+    assert_eq!(change["author"], "installer");
+    let before = change["revision"].as_i64().unwrap() - 1;
+    let undelete = format!("undelete cm -n rbac --at revision:{before}");
+    let undo = format!("undo {}", change["id"].as_str().unwrap());
+
+    let warning = "cannot check whether configmaps were added after this point";
+    let denied = run(&undelete).ok().stderr_has(&[warning, "is forbidden"]);
+    assert!(denied.stdout.ends_with("Not as before: 1 kind not checked.\n"), "{denied}");
+    allow("list", "configmaps");
+    let allowed = run(&undelete).ok();
+    assert!(allowed.stdout.ends_with("Not as before: 1 added since.\n"), "{allowed}");
+
+    allow("delete", "configmaps");
+    let denied = run(&undo).code_is(5);
+    let cause = "cannot check whether it owns claims or StatefulSets: persistentvolumeclaims is";
+    assert!(denied.stdout.contains(cause), "{denied}");
+    world.get("rbac", "vaults.example.org/a");
+    assert_eq!(world.plane.get(&["-n", "rbac", "cm/new"]), None);
+    allow("list", "persistentvolumeclaims");
+    run(&undo).ok();
+    assert_eq!(world.plane.get(&["-n", "rbac", "vaults.example.org/a"]), None);
 }
 
 fn a_webhook_that_rejects_everything_is_deleted_first(world: &World) {

@@ -13,7 +13,7 @@ use crate::{
     collect::{Collected, Item, Role},
     error::UndeleteError,
     object::{self, ADMISSION_GROUP, SERVICES, list, text},
-    plan::ObjectId,
+    plan::{ObjectId, Warning},
     planner::Live,
 };
 
@@ -47,9 +47,12 @@ pub async fn read_live(client: &Client, backup: &mut Backup) -> Result<Live, Und
         backup.objects().iter().filter(|it| it.is_custom && backup.edits.contains_key(&it.id));
     for namespace in custom.map(|it| it.id.namespace.as_deref()).collect::<BTreeSet<_>>() {
         for (resource, version) in [(object::CLAIMS, "v1"), (object::STATEFUL_SETS, "apps/v1")] {
-            for (id, it) in
-                list_metadata(client, version, ObjectId::new(resource, namespace, "")).await?
-            {
+            let place = ObjectId::new(resource, namespace, "");
+            let listed = list_metadata(client, version, &place).await?.unwrap_or_else(|cause| {
+                live.unlisted.entry(place.namespace).or_insert(cause);
+                Vec::new()
+            });
+            for (id, it) in listed {
                 let uids = object::owners(&it).iter().map(|owner| text(&owner["uid"]).to_owned());
                 live.owners_of_data.extend(uids.map(|uid| (uid, id.clone())));
             }
@@ -58,27 +61,31 @@ pub async fn read_live(client: &Client, backup: &mut Backup) -> Result<Live, Und
     Ok(live)
 }
 
-/// Lists the collection of an ID without a name. It is empty if the user may not read it.
+/// Lists the collection of an ID without a name. The inner error is why the server rejected that.
 async fn list_metadata(
     client: &Client,
     api_version: &str,
-    place: ObjectId,
-) -> Result<Vec<(ObjectId, Value)>, UndeleteError> {
-    let (client, path) = (client.for_metadata(), collection_path(api_version, &place));
-    let found = optional(client.get(&path).await)?.unwrap_or_default();
+    place: &ObjectId,
+) -> Result<Result<Vec<(ObjectId, Value)>, String>, UndeleteError> {
+    let (client, path) = (client.for_metadata(), collection_path(api_version, place));
+    let found = match client.get(&path).await {
+        Ok(found) => found.unwrap_or_default(),
+        Err(error) => return error.into_cause().map(Err),
+    };
     let identify = |it: &Value| {
         let metadata = &it["metadata"];
         ObjectId::new(&place.resource, metadata["namespace"].as_str(), text(&metadata["name"]))
     };
-    Ok(list(&found["items"]).iter().map(|it| (identify(it), it.clone())).collect())
+    Ok(Ok(list(&found["items"]).iter().map(|it| (identify(it), it.clone())).collect()))
 }
 
-/// Finds the live objects that the selection matches and that the view lacks, except routine ones.
+/// Warns of the live objects that the selection matches and that the view lacks, except routine
+/// ones, and of the resources that cannot be listed.
 pub async fn find_added(
     client: &Client,
     view: &View,
     selection: &Selection,
-) -> Result<Vec<ObjectId>, UndeleteError> {
+) -> Result<Vec<Warning>, UndeleteError> {
     let (mut filter, catalog) = (selection.resolve(view)?, view.catalog()?);
     let kind = filter.resource().map(kube_objects::Resource::name);
     // A namespace and a CRD stand for their contents.
@@ -93,7 +100,7 @@ pub async fn find_added(
         (_, name) if name.is_some() || filter.key.is_some() => return Ok(Vec::new()),
         _ => {}
     }
-    let mut added = Vec::new();
+    let (mut added, mut resources, mut first_cause) = (Vec::new(), Vec::new(), None);
     for resource in catalog.resources().filter(|it| filter.has_resource(it)) {
         let place = ObjectId::new(&resource.name(), filter.namespace_for(resource), "");
         // The Pods of all namespaces would be a long list of routine objects.
@@ -103,7 +110,12 @@ pub async fn find_added(
             (None, name) => name != object::PODS || !filter.resources.is_empty(),
         };
         let Some(version) = api_version_of(resource).filter(|_| is_wanted) else { continue };
-        for (id, it) in list_metadata(client, &version, place).await? {
+        let listed = list_metadata(client, &version, &place).await?.unwrap_or_else(|cause| {
+            resources.push(place.resource);
+            first_cause.get_or_insert(cause);
+            Vec::new()
+        });
+        for (id, it) in listed {
             let key = catalog.key(resource, id.namespace.as_deref(), &id.name);
             let is_new = view.keys().get(&key).is_none()
                 && catalog.locate(&key).is_some_and(|object| !is_routine(object, &it["metadata"]));
@@ -112,7 +124,9 @@ pub async fn find_added(
             );
         }
     }
-    Ok(added)
+    let added = (!added.is_empty()).then_some(Warning::Added { objects: added });
+    let unknown = first_cause.map(|cause| Warning::AddedUnknown { resources, cause });
+    Ok(added.into_iter().chain(unknown).collect())
 }
 
 /// Finds the objects among the keys that are missing, terminating or recreated in the cluster.

@@ -92,7 +92,11 @@ pub(crate) fn find_obstacle(
         }
         _ => match (dependent, &edited.user) {
             (Some(dependent), _) => format!("deleting it also deletes {dependent}"),
-            (None, user) => format!("{} uses it", user.as_ref()?),
+            (None, Some(user)) => format!("{user} uses it"),
+            (None, None) => {
+                let cause = live.unlisted.get(&it.id.namespace).filter(|_| it.is_custom)?;
+                format!("cannot check whether it owns claims or StatefulSets: {cause}")
+            }
         },
     })
 }
