@@ -111,7 +111,8 @@ pub async fn read_change(
     backup.is_undo = true;
 
     let owned = OwnerIndex::build(&view, view.catalog()?, collected.items.iter());
-    let users = find_users(&view, &backup)?;
+    let has_created = edits.iter().any(|(_, origin, _)| *origin == Origin::Created);
+    let users = if has_created { find_users(&view, &backup)? } else { HashMap::new() };
     for (id, origin, after) in edits {
         let Some(position) = backup.position(&id) else { continue };
         let after = after.unwrap_or_else(|cause| {
