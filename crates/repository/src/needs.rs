@@ -169,17 +169,20 @@ impl Listing {
         backup: &Manifest,
         host: Option<&str>,
     ) -> Option<UnmetNeed> {
-        let mut stored = self.find_stored_keys();
+        if keys.is_empty() {
+            return None;
+        }
+        let (mut stored, with_files) = (self.find_stored_keys(), self.list_with_files());
         // A rebuilt cluster often has a new secret under the same name.
         let is_of_other_cluster = |it: &Manifest| {
             let uids = it.etcd.kubernetes_uid.as_ref().zip(backup.etcd.kubernetes_uid.as_ref());
             uids.is_some_and(|(other, own)| other != own)
         };
-        if self.list_with_files().into_iter().all(is_of_other_cluster) {
+        if with_files.iter().copied().all(is_of_other_cluster) {
             stored.names.clear();
         }
         // Another host's earlier backup says nothing about the values of today.
-        let latest = self.list_with_files().into_iter().max_by_key(|it| it.finished);
+        let latest = with_files.into_iter().max_by_key(|it| it.finished);
         let own = host.and_then(|host| self.find_files(backup, host));
         let tried = latest.into_iter().chain(own.map(|found| found.extracted));
         let wrong: Vec<_> =
