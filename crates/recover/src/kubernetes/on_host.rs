@@ -180,8 +180,11 @@ impl KubernetesQuestion {
         let is_stacked = nodes.iter().any(is_member) && nodes.iter().any(is_control_plane);
         for node in &nodes {
             let name = read(node, "name").to_owned();
-            let lacks_role = is_stacked && is_member(node) && list_roles(node).is_empty();
-            let state = if renewed.contains(&*name) && lacks_role {
+            let inherits_role = self
+                .list_successors(&nodes)
+                .any(|(successor, _, old)| successor == name && !list_roles(old).is_empty());
+            let needs_role = is_stacked && is_member(node) || inherits_role;
+            let state = if renewed.contains(&*name) && needs_role && list_roles(node).is_empty() {
                 NodeState::LacksRole
             } else if renewed.contains(&*name) {
                 NodeState::Renewed
@@ -195,11 +198,7 @@ impl KubernetesQuestion {
             report.nodes.insert(name, state);
         }
         for (name, new, old) in self.list_successors(&nodes) {
-            let state = report.nodes.entry(name.to_owned()).or_insert(NodeState::Missing);
-            let lacks_role = |new| list_roles(new).is_empty() && !list_roles(old).is_empty();
-            if *state == NodeState::Renewed && new.is_some_and(lacks_role) {
-                *state = NodeState::LacksRole;
-            }
+            report.nodes.entry(name.to_owned()).or_insert(NodeState::Missing);
             for taint in list_missing_taints(new, old) {
                 let [key, value, effect] =
                     ["key", "value", "effect"].map(|it| taint[it].as_str().unwrap_or_default());
