@@ -11,7 +11,7 @@
 
 use advice::{Advice, advise};
 use std::fmt;
-use std::net::Ipv6Addr;
+use std::net::{IpAddr, Ipv6Addr};
 use std::path::PathBuf;
 use std::str::FromStr;
 use std::sync::Arc;
@@ -86,6 +86,12 @@ impl EndpointError {
 }
 
 impl Endpoint {
+    /// Returns the IP address, unless the endpoint has a host name or is a socket file.
+    pub fn ip(&self) -> Option<IpAddr> {
+        let Target::Tcp { host, .. } = self.target() else { return None };
+        host.parse().ok()
+    }
+
     pub(crate) fn scheme(&self) -> Scheme {
         self.0.scheme
     }

@@ -8,7 +8,7 @@ use crate::{
 use advice::advise;
 use backup::include::{FileSelection, FilesState, discover_files, list_hidden_files};
 use codec::SealError;
-use etcd_live::one_line;
+use etcd_live::{Endpoint, one_line};
 use jiff::{SignedDuration, Timestamp};
 use repository::{
     listing::{ListedBackup, Listing},
@@ -198,7 +198,7 @@ fn has_left(files: &ListedBackup, last: &ListedBackup) -> bool {
     let Some(address) = files.manifest.files_address() else { return false };
     let has_member = |backup: &ListedBackup| {
         let mut urls = backup.manifest.etcd.members.iter().flat_map(|it| &it.peer_urls);
-        urls.any(|url| url.replace(['[', ']'], "").contains(&format!("//{address}:")))
+        urls.any(|url| url.parse::<Endpoint>().is_ok_and(|it| it.ip() == Some(address)))
     };
     has_member(files) && !has_member(last)
 }
