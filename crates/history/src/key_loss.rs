@@ -6,7 +6,7 @@ use crate::{
     reader::ReadSummary,
 };
 use etcd_schema::KeyValue;
-use jiff::{SignedDuration, Timestamp};
+use jiff::Timestamp;
 use repository::{
     Manifest,
     history::{RevisionRange, TimelineId},
@@ -16,9 +16,6 @@ use repository::{
 use serde::Serialize;
 use std::fmt;
 use units::Revision;
-
-/// A point is compared with the backups of this period before its own.
-const LOOKBACK: SignedDuration = SignedDuration::from_hours(7 * 24);
 
 /// A point has fewer than half of the keys that the cluster had before it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -40,19 +37,6 @@ impl KeyLoss {
             last_good_point: RestorePoint::Past(data_dir::HistoryPoint::Revision(good.revision)),
             last_good_keys: good.keys,
         })
-    }
-
-    /// Compares a number of keys with the backups before `base`. If most are lost, returns the last
-    /// backup before the loss, and the highest count. This needs no identity.
-    fn find_backup_before<'l>(
-        listing: &'l Listing,
-        base: &Manifest,
-        keys: u64,
-    ) -> Option<(&'l Manifest, u64)> {
-        let earlier = list_earlier_backups(listing, base);
-        let peak = earlier.iter().map(|backup| backup.etcd.count_keys().lasting()).max()?;
-        let good = earlier.into_iter().find(|backup| !is_most_lost(backup.etcd.live_keys, peak))?;
-        is_most_lost(keys, peak).then_some((good, peak))
     }
 }
 
@@ -94,9 +78,16 @@ impl HistoryAccess {
             return Ok((keys, None));
         }
         let listing = self.repository.backups_by_index(&self.cluster).await?;
-        let earlier = KeyLoss::find_backup_before(&listing, base, keys).or_else(|| {
+        let earlier = listing.find_before_decline(base, keys).or_else(|| {
             let before = deletion?.before;
             Some((&listing.get(before.backup)?.manifest, before.counts.keys))
+        });
+        // The lineage does not compare two clusters, but an empty one may have replaced the other.
+        let earlier = earlier.or_else(|| {
+            let replaced = &listing.get(chosen.fallen.as_ref()?.highest)?.manifest;
+            let peak = replaced.etcd.count_keys().lasting();
+            (replaced.position() < base.position() && is_most_lost(keys, peak))
+                .then_some((replaced, peak))
         });
         let trend = match earlier {
             Some((_, peak)) => self.scan_point(chosen, peak).await?.0,
@@ -115,7 +106,8 @@ impl HistoryAccess {
         Ok((keys, Some(KeyLoss { keys, last_good_point, last_good_keys: good.keys })))
     }
 
-    /// Finds the last good revision in the history between a backup and the next one.
+    /// Finds the last good revision in the history between a backup and the first one that lacks
+    /// most keys of the `peak`.
     async fn find_good_after(
         &self,
         base: &Manifest,
@@ -127,9 +119,10 @@ impl HistoryAccess {
         let stretch =
             stretches.iter().find(|stretch| stretch.bases.iter().any(|own| own.id() == base.id));
         let Some(stretch) = stretch else { return Ok(count_of(base)) };
-        let mut revisions = stretch.bases.iter().map(|next| next.manifest.etcd.revision);
-        let last = revisions.find(|next| *next > base.etcd.revision);
-        let last = last.unwrap_or(stretch.revisions.last);
+        let mut counts = stretch.bases.iter().map(|next| count_of(&next.manifest));
+        let last =
+            counts.find(|it| it.revision > base.etcd.revision && is_most_lost(it.keys, peak));
+        let last = last.map_or(stretch.revisions.last, |it| it.revision);
         let (trend, timeline) = (KeyTrend::after(base, peak), stretch.timeline.start.id);
         let (trend, ..) = self.fold_trend(trend, timeline, last, |(), _, _| {}).await?;
         Ok(trend.find_last_good().unwrap_or_else(|| trend.current()))
@@ -202,24 +195,4 @@ pub(crate) fn observe_revision(
 
 pub(crate) fn count_of(backup: &Manifest) -> KeyCount {
     KeyCount { revision: backup.etcd.revision, keys: backup.etcd.live_keys }
-}
-
-/// Lists the intact backups to compare with, the latest first: those within [`LOOKBACK`], or else
-/// the previous one. Backups from before a declared reinitialisation are of another cluster.
-fn list_earlier_backups<'l>(listing: &'l Listing, base: &Manifest) -> Vec<&'l Manifest> {
-    let started = |id| listing.get(id).map_or(id.started(), |backup| backup.manifest.started);
-    let declared = listing.began_anew.iter().copied().map(started);
-    let reinitialised = declared.filter(|time| *time <= base.started).max();
-    let mut earlier: Vec<_> = listing
-        .backups
-        .iter()
-        .filter(|backup| backup.unfit_reason().is_none())
-        .map(|backup| &backup.manifest)
-        .filter(|backup| backup.started < base.started && Some(backup.started) >= reinitialised)
-        .collect();
-    earlier.sort_by_key(|backup| std::cmp::Reverse(backup.started));
-    let recent =
-        earlier.partition_point(|backup| base.started.duration_since(backup.started) <= LOOKBACK);
-    earlier.truncate(recent.max(1));
-    earlier
 }

@@ -42,7 +42,7 @@ use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 use sharing::Step;
 use std::collections::{BTreeMap, BTreeSet};
-use trace::Tracer;
+use trace::{DECLINE_WITHIN, Tracer};
 
 /// The least distance between two positions.
 const TICK: SignedDuration = SignedDuration::from_micros(1);
@@ -62,6 +62,8 @@ pub struct Lineage {
     pub(crate) newest: Option<BackupSummary>,
     /// When the cluster was last restored or returned to earlier data.
     recovered: Option<Timestamp>,
+    /// For each backup, the starts of the losses and of the decline that lead to it, oldest first.
+    declines: BTreeMap<BackupId, Vec<BackupSummary>>,
     steps: Vec<Step>,
 }
 
@@ -119,6 +121,25 @@ pub(crate) struct Annotations {
 impl Listing {
     pub(crate) fn annotations(&self) -> Annotations {
         Annotations { confirmed: self.began_anew.clone(), pinned: self.pins.list_losses() }
+    }
+
+    /// If a point with `keys` keys, at or after `base`, lacks most of the earlier ones, returns the
+    /// last usable backup before the decline, and the number of keys when it started.
+    pub fn find_before_decline(&self, base: &Manifest, keys: u64) -> Option<(&Manifest, u64)> {
+        let starts = self.lineage.declines.get(&base.id)?.iter();
+        let start =
+            starts.filter(|it| is_most_lost(keys, it.counts.lasting())).reduce(|a, b| {
+                let is_one_decline = b.time.duration_since(a.time) <= DECLINE_WITHIN
+                    && is_most_lost(b.counts.lasting(), a.counts.lasting());
+                if is_one_decline { a } else { b }
+            })?;
+        let peak = start.counts.lasting();
+        let usable = self.backups.iter().filter(|backup| backup.unfit_reason().is_none());
+        let good = usable
+            .map(|backup| &backup.manifest)
+            .filter(|it| it.position() <= base.position() && !is_most_lost(it.etcd.live_keys, peak))
+            .max_by_key(|it| (it.id == start.backup, it.position()))?;
+        Some((good, peak))
     }
 }
 

@@ -218,26 +218,38 @@ async fn a_gap_a_skipped_backup_and_a_future_time_are_warnings() {
 }
 
 #[tokio::test]
-async fn losing_over_half_of_the_keys_of_the_last_seven_days_names_the_last_good_backup() {
+async fn losing_over_half_of_the_keys_names_the_last_good_backup() {
     let (site, mut backups) = (Site::new(), Vec::new());
-    for (file, days_ago) in [("base.db", 9), ("base.db", 7), ("base.db", 2), ("final.db", 1)] {
+    for days_ago in [50, 47, 9, 7, 2, 1] {
+        let file = if days_ago == 1 { "final.db" } else { "base.db" };
         backups.push(site.back_up(file, days_ago * 24, Options::default()).await);
     }
     for (counts, last_good) in [
-        ([100, 100, 100, 50], None),
-        ([100, 100, 100, 49], Some(2)),
-        ([100, 100, 0, 0], Some(1)),
-        ([100, 100, 60, 40], Some(2)),
-        ([100, 10, 10, 10], None),
+        ([100, 100, 100, 100, 100, 50], None),
+        ([100, 100, 100, 100, 100, 49], Some(4)),
+        ([100, 100, 100, 100, 0, 0], Some(3)),
+        // A gradual deletion leads to the backup that is pinned, and that `status` names.
+        ([100, 100, 100, 100, 60, 40], Some(3)),
+        ([100, 100, 100, 100, 20, 0], Some(3)),
+        // A slower decline is no deletion.
+        ([100, 100, 100, 70, 60, 40], None),
+        // A deletion is reported for 45 days, and does not hide a later one.
+        ([100, 100, 100, 10, 10, 10], Some(2)),
+        ([100, 10, 10, 10, 10, 10], None),
+        ([900, 900, 100, 100, 100, 0], Some(4)),
+        // These are too few keys for `status`.
+        ([4, 4, 4, 4, 1, 1], Some(3)),
     ] {
         for (manifest, count) in backups.iter_mut().zip(counts) {
             manifest.etcd.live_keys = count;
             manifest.etcd.profile.as_mut().unwrap().leased_keys = 0;
+            // As in a manifest of an earlier release, the judgement is left to the reader.
+            manifest.lineage = None;
             let path = site.path("plain").join(manifest.path());
             fs::write(path, serde_json::to_vec(manifest).unwrap()).unwrap();
         }
         let (point, notices) = site.load("plain", "latest").await;
-        assert_eq!(point.in_repository().unwrap().keys, Some(counts[3]));
+        assert_eq!(point.in_repository().unwrap().keys, Some(counts[5]));
         let found = notices.into_iter().find_map(|notice| match notice {
             Notice::KeyLoss(loss) => Some((loss.last_good_point, loss.last_good_keys)),
             _ => None,

@@ -17,7 +17,7 @@ use jiff::{SignedDuration, Timestamp};
 const LINES_MAX: usize = 16;
 
 /// Deletions within this time count as one.
-const DECLINE_WITHIN: SignedDuration = SignedDuration::from_hours(7 * 24);
+pub(super) const DECLINE_WITHIN: SignedDuration = SignedDuration::from_hours(7 * 24);
 
 #[derive(Clone, Copy)]
 struct Line<'a> {
@@ -84,6 +84,7 @@ impl<'a> Tracer<'a> {
     ) -> Option<(Relation, Evidence)> {
         let comparisons = self.compare(backup, same_hash);
         if backup.lineage.is_none() && is_outdated(backup, &comparisons) {
+            self.record_declines(backup, self.lineage.newest);
             return None;
         }
         let summary = BackupSummary { time: position, ..BackupSummary::of(backup) };
@@ -120,6 +121,7 @@ impl<'a> Tracer<'a> {
             self.state.losses.add(loss.clone());
         }
         self.drop_ended_losses(position);
+        self.record_declines(backup, None);
         self.lines.retain(|known| known.number != line.number);
         self.lines.truncate(LINES_MAX - 1);
         self.lines.insert(0, line);
@@ -326,6 +328,20 @@ impl<'a> Tracer<'a> {
         let mut candidates =
             stored.filter(|it| (since..last.time).contains(&it.time)).chain([last]);
         candidates.rfind(|it| it.counts.has_nearly_all_of(peak.counts))
+    }
+
+    /// Records which earlier key counts a restore of the backup is compared with. `last` is for a
+    /// backup that was not judged, so that the state is still that of the one before it.
+    fn record_declines(&mut self, backup: &Manifest, last: Option<BackupSummary>) {
+        let is_unconfirmed = |start: &BackupSummary| {
+            !self.confirmed.iter().any(|(_, time)| start.time < *time && *time <= backup.position())
+        };
+        let losses = self.state.losses.0.iter().filter(|loss| loss.restored.is_none());
+        let starts = losses.map(|loss| loss.before).chain(self.state.peak).chain(last);
+        let starts = Vec::from_iter(starts.filter(is_unconfirmed));
+        if !starts.is_empty() {
+            self.lineage.declines.insert(backup.id, starts);
+        }
     }
 
     fn drop_ended_losses(&mut self, now: Timestamp) {

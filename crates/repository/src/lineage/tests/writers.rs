@@ -192,6 +192,28 @@ fn losses_last_until_they_are_restored_or_confirmed() {
 }
 
 #[test]
+fn a_restore_is_compared_with_the_start_of_an_unconfirmed_decline() {
+    for (script, is_compared) in [
+        ("good delete-some b b b b", true),
+        ("good delete-some b month b", false),
+        ("good delete b b b month b", true),
+        ("good delete b month month b", false),
+        ("good delete b confirm b", false),
+        ("good empty b b b month month b", true),
+        ("good old-release empty b b b", true),
+        ("good save empty b restore b", false),
+    ] {
+        for prunes in [false, true] {
+            let site = Site::run(script, prunes);
+            let starts = site.trace().declines.remove(&site.manifests.last().unwrap().id);
+            let starts = Vec::from_iter(starts.into_iter().flatten().map(|it| it.backup));
+            let expected = Vec::from_iter(site.good.filter(|_| is_compared));
+            assert_eq!(starts, expected, "{script} ({prunes})");
+        }
+    }
+}
+
+#[test]
 fn nightly_resets_hold_the_first_loss_and_the_last_three() {
     let nights = (0..12).map(|night| format!(" empty b{} routes b b", " churn".repeat(night)));
     let site = Site::run(&format!("good{}", String::from_iter(nights)), true);
