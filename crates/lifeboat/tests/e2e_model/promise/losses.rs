@@ -3,7 +3,7 @@
 
 use super::{
     Outcome,
-    mishaps::{BACKUP, RESTART, replace_data},
+    mishaps::{BACKUP, RESTART, replace_data, run_with_etcd_stopped},
     run_seed,
     site::{Site, run_lifeboat},
 };
@@ -40,13 +40,9 @@ fn run(site: &mut Site, mishap: Mishap, has_daemon: bool) -> Outcome {
     site.steps.push(format!("{mishap:?}, daemon: {has_daemon}"));
     site.set_up(true);
     let data_dir = |site: &Site, index| site.etcd.data_dir(index).to_owned();
-    for (index, host) in site.members().iter().enumerate() {
-        let data_dir = data_dir(site, index);
-        host.ssh(&format!(
-            "systemctl stop etcd && cp -a {data_dir} /srv/disk && systemctl start --no-block etcd"
-        ));
-    }
-    site.etcd.wait_until_healthy();
+    // In a rolling restart, the last copy can have committed entries that the other two lack. Those
+    // two would later form a quorum that the third member cannot join.
+    run_with_etcd_stopped(site, |index| format!("cp -a {} /srv/disk", data_dir(site, index)));
     let bulk = if mishap == Mishap::MassDeletion { 24 } else { 0 };
     (0..bulk).for_each(|number| site.etcd.client().put(&format!("/bulk/{number}"), "value"));
     (0..3).for_each(|_| site.write());

@@ -414,13 +414,20 @@ fn restore_etcd(site: &mut Site, has_bump: bool) {
 
 /// Stops all members, deletes their data, runs each one's command, and starts them.
 pub(super) fn replace_data(site: &Site, command: impl Fn(usize) -> String) {
-    for (index, host) in site.members().iter().enumerate() {
+    run_with_etcd_stopped(site, |index| {
         let data_dir = site.etcd.data_dir(index);
-        host.ssh(&format!(
-            "systemctl kill -s KILL etcd; systemctl stop etcd && rm -r {data_dir} && {} &&
-             mkdir -p -m 700 {data_dir} && chown -R etcd: {data_dir}",
+        format!(
+            "rm -r {data_dir} && {} && mkdir -p -m 700 {data_dir} && chown -R etcd: {data_dir}",
             command(index)
-        ));
+        )
+    });
+}
+
+/// Stops each member and runs its command. No member starts until all have stopped.
+pub(super) fn run_with_etcd_stopped(site: &Site, command: impl Fn(usize) -> String) {
+    for (index, host) in site.members().iter().enumerate() {
+        let command = command(index);
+        host.ssh(&format!("systemctl kill -s KILL etcd; systemctl stop etcd && {command}"));
     }
     for host in site.members() {
         host.ssh("systemctl reset-failed etcd; systemctl start --no-block etcd");

@@ -222,12 +222,14 @@ impl<'a> Site<'a> {
         runs.iter().map(|run| (run.code == Some(0)).then(|| read_cluster(run))).collect()
     }
 
-    /// The daemons' logs and the repository's objects, for a failed seed.
+    /// The logs of the daemons and of etcd, and the repository's objects, for a failed seed.
     pub(super) fn describe(&self) -> String {
         let mut text = self.reports.clone();
         if text.is_empty() {
             for host in self.hosts.iter() {
                 writeln!(text, "--- {}\n{}", host.name(), host.journal("lifeboat")).unwrap();
+                let etcd = host.try_ssh("journalctl --no-pager -u etcd -n 60").stdout;
+                writeln!(text, "--- etcd on {}\n{etcd}", host.name()).unwrap();
             }
             writeln!(text, "{}", self.list_objects().join("\n")).unwrap();
         }
