@@ -152,7 +152,9 @@ fn advice_lines(
     let member_point =
         plan.rescue.as_ref().and_then(|rescue| describe_member_point(plan, &rescue.member));
     let wants_latest = plan.requested_point().is_none() && member_point.is_none();
-    if wants_latest && sound >= plan.quorum() {
+    // The old cluster may have had members that the plan omits.
+    let old_quorums = plan.survivors.iter().map(|survivor| survivor.held.members.len() / 2 + 1);
+    if wants_latest && sound >= old_quorums.fold(plan.quorum(), usize::max) {
         lines.push(
             "A majority of the members still have their data. If you can start them, do that instead: no data is lost.".to_owned(),
         );
@@ -359,6 +361,15 @@ What there is to restore from (*: used by this plan)
                 "Recommended: the backup; m2's data is not newer",
             ],
         );
+    }
+
+    #[test]
+    fn a_majority_is_counted_in_the_old_cluster() {
+        let mut plan = example_plan();
+        plan.spec.hosts.truncate(1);
+        plan.survivors = vec![example_survivor("m1", 150, 3, 200)];
+        let advice = advice_lines(&plan, None, None).join("\n");
+        assert!(!advice.contains("A majority"), "{advice}");
     }
 
     #[test]
