@@ -10,7 +10,7 @@ use crate::{
 use bolt::Db;
 use etcd_apply::{
     ApplyError, RaftLog, V2Write, apply_cluster_changes, consistent_index, empty_database,
-    read_revision,
+    is_v2_client_request, read_revision,
 };
 use etcd_raftfiles::{
     known::Known,
@@ -78,9 +78,9 @@ pub struct StoreOutline {
 pub struct V2Outline {
     /// The number of keys in the latest raft snapshot.
     pub snapshot_keys: usize,
-    /// The number of writes and deletions in the WAL after that snapshot.
-    pub wal_writes: usize,
-    /// One of these keys.
+    /// The number of client requests in the WAL after that snapshot, including reads.
+    pub wal_requests: usize,
+    /// A key in that snapshot, or one that these requests write or delete.
     pub example: Option<String>,
 }
 
@@ -179,11 +179,11 @@ fn read_store(
 fn read_v2(member: &StoppedMember, log: Option<&RaftLog<'_>>, snapshot_index: u64) -> V2Outline {
     let keys = list_v2_keys(member, None);
     let mut v2 =
-        V2Outline { snapshot_keys: keys.len(), wal_writes: 0, example: keys.into_iter().next() };
+        V2Outline { snapshot_keys: keys.len(), wal_requests: 0, example: keys.into_iter().next() };
     let later = log.map(|log| log.entries.after(snapshot_index)).unwrap_or_default();
+    v2.wal_requests = later.iter().filter(is_v2_client_request).count();
     for write in later.iter().filter_map(|entry| V2Write::of(&entry)) {
         let (V2Write::Set(key) | V2Write::Delete(key) | V2Write::DeleteTree(key)) = write;
-        v2.wal_writes += 1;
         v2.example.get_or_insert(key);
     }
     v2

@@ -6,13 +6,15 @@ use crate::{
     facts::{MemberFacts, Observations},
     files::Layout,
     finding::{Cause, Finding, Step},
-    live::{self, ListedMember},
+    live::{self, FaultKind, ListedMember},
     local::LocalMember,
-    process::{OpenFile, identify, with_limit},
+    process::{LIMIT, OpenFile, identify, with_limit},
+    settings::{Source, list_names},
 };
 use hosts::{quote, spec::Service};
 use serde::{Deserialize, Serialize};
 use std::{
+    collections::BTreeSet,
     fs, io,
     net::{IpAddr, SocketAddr, TcpStream, UdpSocket},
 };
@@ -21,8 +23,10 @@ const ADVERTISED: &str = "initial-advertise-peer-urls";
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct AddressFacts {
-    /// A listen address that its host does not have.
+    /// An address in its settings that its host does not have.
     missing: Option<IpAddr>,
+    /// The address that the host has instead, if that is clear.
+    replacement: Option<IpAddr>,
     /// A listen address that is in use, and the process that uses it.
     taken: Option<(SocketAddr, String)>,
     /// Its peer URLs in the member list, if they are not the configured ones and do not connect.
@@ -40,24 +44,49 @@ pub(crate) fn read(member: &mut MemberFacts) {
         let configured = configured_urls(local);
         let connects = |url: &String| {
             let address = live::address(url).to_owned();
-            with_limit(move || TcpStream::connect(address).is_ok()) == Some(true)
+            with_limit(LIMIT, move || TcpStream::connect(address).is_ok()) == Some(true)
         };
+        // An advertised address may be forwarded to the host, so it counts only if it fails.
+        if matches!(member.fault(), Some(FaultKind::Refused | FaultKind::Silent)) {
+            facts.missing = find_missing(&list_addresses(local, "advertise-client-urls"));
+        }
         let differs = !configured.is_empty() && !urls.iter().any(|url| configured.contains(url));
         if differs && !urls.iter().any(connects) {
             facts.stale_urls = urls;
         }
     } else if !matches!(local.service, Some(Service::Command(_))) {
         // A container that a command starts may have its own network.
-        let settings = local.url_settings.iter().filter(|(flag, _)| *flag != ADVERTISED);
-        let urls = settings.flat_map(|(_, setting)| &setting.urls);
-        let addresses: Vec<SocketAddr> =
-            urls.filter_map(|url| live::address(url).parse().ok()).collect();
-        facts.missing = addresses.iter().map(SocketAddr::ip).find(|ip| {
-            UdpSocket::bind((*ip, 0)).is_err_and(|it| it.kind() == io::ErrorKind::AddrNotAvailable)
-        });
+        let addresses = list_addresses(local, "listen-");
+        facts.missing = find_missing(&addresses);
         facts.taken = addresses.iter().find_map(|it| Some((*it, find_listener(*it, local)?)));
     }
+    facts.replacement =
+        facts.missing.and_then(|old| choose_replacement(old, &local.host_addresses));
     member.address = facts;
+}
+
+/// The addresses in the settings whose names start with `prefix`.
+fn list_addresses(local: &LocalMember, prefix: &str) -> Vec<SocketAddr> {
+    let settings = local.url_settings.iter().filter(|(flag, _)| flag.starts_with(prefix));
+    let urls = settings.flat_map(|(_, setting)| &setting.urls);
+    urls.filter_map(|url| live::address(url).parse().ok()).collect()
+}
+
+fn find_missing(addresses: &[SocketAddr]) -> Option<IpAddr> {
+    addresses.iter().map(SocketAddr::ip).find(|ip| {
+        UdpSocket::bind((*ip, 0)).is_err_and(|it| it.kind() == io::ErrorKind::AddrNotAvailable)
+    })
+}
+
+/// The host's address on the route to the old one, or else its only address. Nothing is sent.
+fn choose_replacement(old: IpAddr, addresses: &[IpAddr]) -> Option<IpAddr> {
+    let routed = || {
+        let socket = UdpSocket::bind(if old.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" }).ok()?;
+        socket.connect((old, 2380)).ok()?;
+        Some(socket.local_addr().ok()?.ip())
+    };
+    let mut own = addresses.iter().filter(|it| it.is_ipv4() == old.is_ipv4() && !it.is_loopback());
+    routed().or_else(|| own.next().copied().filter(|_| own.next().is_none()))
 }
 
 /// The host's setting, or else the cluster file's. etcd's default is not compared.
@@ -107,36 +136,10 @@ fn find_listener(address: SocketAddr, local: &LocalMember) -> Option<String> {
 pub(crate) fn diagnose(seen: &Observations, findings: &mut Vec<Finding>) {
     for member in &seen.members {
         let Some(local) = member.local.as_ref() else { continue };
-        let places = |part: String| {
-            let settings = local
-                .url_settings
-                .values()
-                .filter(|it| it.urls.iter().any(|url| url.contains(&part)));
-            settings.map(|it| it.place.as_str()).collect::<Vec<_>>().join(", ")
-        };
         if let Some(ip) = member.address.missing {
-            let places = places(if ip.is_ipv6() { format!("[{ip}]") } else { format!("/{ip}:") });
-            let cure = [
-                Step::manual(format!(
-                    "give the host that address again, or put its new address in {places}"
-                )),
-                member.start(),
-                Step::manual(
-                    "if the peer URL has changed, run doctor again for the command that updates the member list",
-                ),
-            ];
-            let finding = Finding::about(
-                member,
-                Cause::PeerAddressChanged,
-                format!("listens on {ip}, which is not an address of its host"),
-            );
-            findings.push(
-                finding
-                    .evidence(["etcd fails with `bind: cannot assign requested address`".into()])
-                    .cure(cure),
-            );
+            findings.push(report_missing_address(seen, member, local, ip));
         } else if let Some((address, process)) = &member.address.taken {
-            let places = places(format!(":{}", address.port()));
+            let places = list_names(&find_settings(local, &format!(":{}", address.port())));
             let cure =
                 [Step::manual(format!("stop that process, or change {places}")), member.start()];
             let finding = Finding::about(
@@ -150,9 +153,114 @@ pub(crate) fn diagnose(seen: &Observations, findings: &mut Vec<Finding>) {
                     .cure(cure),
             );
         } else if !is_explained(findings, member) {
-            findings.extend(report_stale_urls(seen, member, local));
+            let scheme = report_scheme(seen, member, local);
+            findings.extend(scheme.or_else(|| report_stale_urls(seen, member, local)));
         }
     }
+}
+
+/// The settings with a URL that contains `part`.
+fn find_settings<'l>(local: &'l LocalMember, part: &str) -> Vec<(&'l str, &'l Source)> {
+    let settings = local.url_settings.iter();
+    let settings = settings.filter(|(_, it)| it.urls.iter().any(|url| url.contains(part)));
+    settings.map(|(flag, it)| (flag.as_str(), &it.source)).collect()
+}
+
+/// The host of a URL, with the characters around it that delimit it.
+fn in_url(ip: IpAddr) -> String {
+    if ip.is_ipv6() { format!("/[{ip}]:") } else { format!("/{ip}:") }
+}
+
+fn report_missing_address(
+    seen: &Observations,
+    member: &MemberFacts,
+    local: &LocalMember,
+    ip: IpAddr,
+) -> Finding {
+    let (verb, evidence) = match member.files.is_in_use {
+        true => ("advertises", "it runs, but clients cannot reach it there"),
+        false => ("listens on", "etcd fails with `bind: cannot assign requested address`"),
+    };
+    let replacement = member.address.replacement;
+    let shown = replacement.map_or("NEW_ADDRESS".to_owned(), |ip| ip.to_string());
+    let (old, new) = (in_url(ip), replacement.map_or(format!("/{shown}:"), in_url));
+    let settings = find_settings(local, &old);
+    let text = format!(
+        "unless the host can get {ip} back, put its new address {shown} in {}",
+        list_names(&settings)
+    );
+    let files: Option<BTreeSet<_>> =
+        settings.iter().map(|(_, source)| source.file().map(quote)).collect();
+    let mut cure = vec![match files.filter(|_| replacement.is_some()) {
+        Some(files) => {
+            let script = format!("s#{}#{new}#g", old.replace('.', r"\.").replace('[', r"\["));
+            let files = Vec::from_iter(files).join(" ");
+            Step::run(text, format!("sed -i --follow-symlinks {} {files}", quote(&script)))
+                .on(member)
+        }
+        None => Step::manual(text),
+    }];
+    cure.extend((!local.tls_files.is_empty()).then(|| {
+        Step::manual(format!(
+            "reissue its server and peer certificates, unless they are valid for {shown}"
+        ))
+    }));
+    cure.push(member.start());
+
+    let listed = find_own(member, seen.listed_members());
+    if let Some(listed) = listed.filter(|it| it.peer_urls.iter().any(|url| url.contains(&old))) {
+        let urls = listed.peer_urls.join(",").replace(&old, &new);
+        cure.push(match seen.serving().next() {
+            Some((server, _)) => update_member(&seen.etcdctl(server), listed, &urls).on(server),
+            None if seen.listed_members().len() == 1 => {
+                // etcd is still starting.
+                let flags = " --dial-timeout 5m --command-timeout 5m";
+                let etcdctl = seen.etcdctl(member).replace(&old, &new) + flags;
+                update_member(&etcdctl, listed, &urls).on(member)
+            }
+            None => Step::manual(
+                "do the same on each host that has a new address, then run doctor again to update the member list",
+            ),
+        });
+    }
+    let predicate = format!("{verb} {ip}, which is not an address of its host");
+    Finding::about(member, Cause::PeerAddressChanged, predicate)
+        .evidence([evidence.to_owned()])
+        .cure(cure)
+}
+
+/// Peers connect with the scheme in the member list, which flags do not change.
+fn report_scheme(
+    seen: &Observations,
+    member: &MemberFacts,
+    local: &LocalMember,
+) -> Option<Finding> {
+    let listed = find_own(member, seen.listed_members())?.peer_urls.first()?;
+    let (scheme, port) = (listed.split_once("://")?.0, listed.rsplit_once(':')?.1);
+    let listen = local.url_settings.get("listen-peer-urls")?;
+    let mut urls = listen.urls.iter().filter(|url| url.ends_with(&format!(":{port}")));
+    let url = urls.next().filter(|url| !url.starts_with(&format!("{scheme}:")))?;
+    let names = list_names(&[("listen-peer-urls", &listen.source)]);
+    let restore = Step::manual(format!(
+        "restore the old scheme {scheme} in {names}, on every member that was changed"
+    ));
+    let change = Step::manual(
+        "to change the scheme later, take one member at a time, and start with `etcdctl member update ID --peer-urls=URL`",
+    );
+    (member.has_failed() && seen.listed_members().len() > 1).then(|| {
+        Finding::about(
+            member,
+            Cause::PeerSchemeMismatch,
+            "and its peers disagree on whether to use TLS",
+        )
+        .evidence([format!("it listens on {url}, but the member list has {listed}")])
+        .cure([restore, member.start(), change])
+    })
+}
+
+fn update_member(etcdctl: &str, listed: &ListedMember, urls: &str) -> Step {
+    let command = format!("{etcdctl} member update {} --peer-urls={}", listed.id, quote(urls));
+    Step::run("if the new address is correct, update the member list", command)
 }
 
 fn report_stale_urls(
@@ -163,41 +271,43 @@ fn report_stale_urls(
     // The member's own list may be behind the cluster's.
     let listed = find_own(member, seen.listed_members())
         .filter(|it| it.peer_urls == member.address.stale_urls)?;
+    let (old, new) = (listed.peer_urls.join(","), configured_urls(local).join(","));
+    let difference = format!(
+        "the member list has {old}, which does not accept connections; it advertises {new}"
+    );
+    let predicate = "has a peer URL that the cluster does not know";
+    if seen.listed_members().len() == 1 {
+        let update = update_member(&seen.etcdctl(member), listed, &new).on(member);
+        let effect = "a new member could not join".to_owned();
+        let finding = Finding::about(member, Cause::MembersDisagree, predicate);
+        return member.is_serving().then(|| finding.evidence([difference, effect]).cure([update]));
+    }
     let others: Vec<_> = seen.serving().filter(|(_, state)| state.id != listed.id).collect();
     let links: Vec<_> =
         others.iter().filter_map(|(_, state)| state.linked_peers.as_ref()).collect();
     let is_unlinked = !links.is_empty() && links.iter().all(|peers| !peers.contains(&listed.id));
-    let has_failed = member.live.as_ref()?.has_failed() && seen.listed_members().len() > 1;
-    if !has_failed && !is_unlinked {
+    if !member.live.as_ref()?.has_failed() && !is_unlinked {
         return None;
     }
-    let (old, new) = (listed.peer_urls.join(","), configured_urls(local).join(","));
-    let place = local.url_settings.get(ADVERTISED).map_or("its settings", |it| &it.place);
+    let place =
+        local.url_settings.get(ADVERTISED).map(|it| list_names(&[(ADVERTISED, &it.source)]));
+    let place = place.unwrap_or("its settings".to_owned());
     let revert =
         format!("make it listen on {old} again, restore that URL in {place}, and restart it");
     let cure = match others.first() {
-        Some((server, _)) => {
-            let etcdctl = seen.etcdctl(server);
-            let update =
-                format!("{etcdctl} member update {} --peer-urls={}", listed.id, quote(&new));
-            let update = Step::run("if the new address is correct, update the member list", update);
-            [update.on(server), Step::manual(format!("otherwise, {revert}"))]
-        }
-        None => [
-            Step::manual(format!("the member list can change only with quorum: {revert}")),
-            rebuild_from_member(seen, "only if the old addresses of a majority are gone for good"),
+        Some((server, _)) => vec![
+            update_member(&seen.etcdctl(server), listed, &new).on(server),
+            Step::manual(format!("otherwise, {revert}")),
         ],
+        None => {
+            let revert = format!("the member list can change only with quorum: {revert}");
+            let condition = "only if the old addresses of a majority are gone for good";
+            [Step::manual(revert)].into_iter().chain(rebuild_from_member(seen, condition)).collect()
+        }
     };
-    let evidence = [
-        format!("the member list has {old}, which does not accept connections; it advertises {new}"),
-        "its peers cannot connect to it or send it a snapshot, and log `prober detected unhealthy status`".to_owned(),
-    ];
-    let finding = Finding::about(
-        member,
-        Cause::PeerAddressChanged,
-        "has a peer URL that the cluster does not know",
-    );
-    Some(finding.evidence(evidence).cure(cure))
+    let effect = "its peers cannot connect to it or send it a snapshot, and log `prober detected unhealthy status`";
+    let finding = Finding::about(member, Cause::PeerAddressChanged, predicate);
+    Some(finding.evidence([difference, effect.to_owned()]).cure(cure))
 }
 
 #[cfg(test)]

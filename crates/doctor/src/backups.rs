@@ -19,10 +19,13 @@ pub struct BackupFacts {
     pub report: StatusReport,
     /// The command that prints the report.
     pub command: String,
+    /// The command that takes a backup, unless the config file has the cluster. It lacks the
+    /// connection flags.
+    pub backup_command: Option<String>,
 }
 
 pub(crate) fn diagnose(seen: &Observations, findings: &mut Vec<Finding>) {
-    let Some(BackupFacts { report, command }) = &seen.backups else { return };
+    let Some(BackupFacts { report, command, .. }) = &seen.backups else { return };
     let live = seen.serving().map(|(_, state)| state.revision).max();
     let mut losses = report.clusters.iter().filter_map(|status| find_loss(seen, status, live?));
     findings.extend(losses.next());
@@ -54,7 +57,7 @@ fn find_loss(seen: &Observations, status: &ClusterStatus, live: Revision) -> Opt
         // The cluster has quorum, which only a distribution's printed procedure does not check.
         let flag = if seen.has_only_procedure() { "" } else { " --allow-healthy" };
         let restore = Step::run("restore the last point before the loss", command + flag);
-        return (!is_restored).then(|| report_loss(loss.to_string(), restore));
+        return (!is_restored).then(|| report_loss(seen, loss.to_string(), restore));
     }
     // A backup that ended during the examination may be ahead of what the members reported.
     let last = status.last_backup.filter(|it| it.finished < seen.started);
@@ -80,15 +83,23 @@ fn find_loss(seen: &Observations, status: &ClusterStatus, live: Revision) -> Opt
             ))
         },
     );
-    (live < revision).then(|| report_loss(evidence, restore))
+    (live < revision).then(|| report_loss(seen, evidence, restore))
 }
 
-fn report_loss(evidence: String, restore: Step) -> Finding {
+fn report_loss(seen: &Observations, evidence: String, restore: Step) -> Finding {
+    // `recover` resumes configured backups itself. With a cluster file, the flags are a host's.
+    let command = seen.backups.as_ref().and_then(|backups| backups.backup_command.as_ref());
+    let live = seen.serving().find_map(|(member, _)| member.live.as_ref());
+    let text = "then take a backup, which ends the report of the loss";
+    let back_up = match command.zip(live).filter(|_| seen.cluster_file.is_none()) {
+        Some((command, live)) => Step::run(text, format!("{command} {}", live.client_flags)),
+        None => Step::manual(text),
+    };
     let confirm = "or, if you reset or rolled back the cluster on purpose, take a backup, and \
                    confirm the change as `lifeboat status` describes";
     Finding::new(Cause::DataLost, "the cluster has lost data that its backups have")
         .evidence([evidence])
-        .cure([restore, Step::manual(confirm)])
+        .cure([restore, back_up, Step::manual(confirm)])
 }
 
 #[cfg(test)]
@@ -119,6 +130,7 @@ mod tests {
             attention: Vec::new(),
             notes: Vec::new(),
             peer_urls: Vec::new(),
+            backed_up_members: 1,
             fallen: fell_from.map(|revision| FallenRevision {
                 loss: None,
                 newest: id(1),
@@ -135,7 +147,7 @@ mod tests {
             clusters: vec![status],
             unconfigured: Vec::new(),
         };
-        seen.backups = Some(BackupFacts { report, command: String::new() });
+        seen.backups = Some(BackupFacts { report, command: String::new(), backup_command: None });
         seen
     }
 

@@ -1,4 +1,4 @@
-//! The database's quota and fragmentation, and the speed of the disk and of heartbeats.
+//! The database's quota and fragmentation, and the limit of open files.
 
 use crate::{
     facts::{MemberFacts, Observations},
@@ -14,22 +14,14 @@ const DEFAULT_QUOTA_BYTES: u64 = 2 << 30;
 const QUOTA_WARNING_PERCENT: u64 = 80;
 /// Less free space than this is not worth the pause of a defragmentation.
 pub(crate) const FRAGMENTED_BYTES_MIN: u64 = 100 << 20;
-/// A bucket of etcd's fsync histogram. It is above the default heartbeat interval of 100 ms.
-const SLOW_FSYNC_SECONDS: &str = "0.128";
-/// Fewer slow events than this say nothing, as every start has some.
-const SLOW_EVENTS_MIN: f64 = 50.0;
 
-/// A member's size, and its counters since it started.
+/// A member's size and open files.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Load {
     pub(crate) file_bytes: u64,
     pub(crate) used_bytes: u64,
     /// Absent if etcd does not report it, or has no quota.
     quota_bytes: Option<u64>,
-    fsyncs: f64,
-    slow_fsyncs: f64,
-    late_heartbeats: f64,
-    started_unix_seconds: Option<f64>,
     /// Whether it has never been compacted, although most of its revisions are history.
     is_never_compacted: bool,
     open_files: f64,
@@ -38,10 +30,6 @@ pub(crate) struct Load {
 
 impl Load {
     pub(crate) fn new(status: &Status, metrics: &Metrics) -> Self {
-        let fsync =
-            |series: &str| metrics.get(&format!("etcd_disk_wal_fsync_duration_seconds_{series}"));
-        let fsyncs = fsync("count").unwrap_or_default();
-        let fast = fsync(&format!(r#"bucket{{le="{SLOW_FSYNC_SECONDS}"}}"#)).unwrap_or(fsyncs);
         let mvcc = |series: &str| metrics.get(&format!("etcd_debugging_mvcc_{series}"));
         let has_history = mvcc("current_revision") > mvcc("keys_total").map(|keys| keys * 10.0);
         Self {
@@ -51,12 +39,6 @@ impl Load {
             file_bytes: status.db_size.unsigned_abs(),
             used_bytes: status.db_size_in_use.unsigned_abs(),
             quota_bytes: status.quota_bytes(metrics),
-            fsyncs,
-            slow_fsyncs: fsyncs - fast,
-            late_heartbeats: metrics
-                .get("etcd_server_heartbeat_send_failures_total")
-                .unwrap_or_default(),
-            started_unix_seconds: metrics.get("process_start_time_seconds"),
         }
     }
 
@@ -89,14 +71,16 @@ pub(crate) fn diagnose(seen: &Observations, findings: &mut Vec<Finding>) {
         let loads = seen.responding().map(|(_, state)| state.load);
         let size =
             loads.map(|it| it.quota_bytes.unwrap_or(DEFAULT_QUOTA_BYTES).max(it.file_bytes)).max();
+        let size = size.unwrap_or(DEFAULT_QUOTA_BYTES).saturating_mul(2).to_string();
         Step::manual(format!(
-            "if that frees too little, delete keys or restart each member with --quota-backend-bytes={}, then repeat it",
-            size.unwrap_or(DEFAULT_QUOTA_BYTES).saturating_mul(2)
+            "if that frees too little, delete keys or restart each member with {}, then repeat it",
+            seen.spell("quota-backend-bytes", &size)
         ))
     };
     let uncompacted = sizes(Load::grows_unchecked);
     let auto_compact = (!uncompacted.is_empty()).then(|| {
-        Step::manual("the database has never been compacted: unless a client will do that, set --auto-compaction-retention=1h on each member")
+        let setting = seen.spell("auto-compaction-retention", "1h");
+        Step::manual(format!("the database has never been compacted: unless a client will do that, restart each member with {setting}"))
     });
     let fix = |text| {
         let first = (!seen.can_defragment() && !seen.members.iter().any(MemberFacts::is_denied)).then(|| {
@@ -132,8 +116,6 @@ pub(crate) fn diagnose(seen: &Observations, findings: &mut Vec<Finding>) {
     }
     for (member, state) in seen.responding() {
         findings.extend(check_open_files(member, &state.load));
-        findings.extend(check_disk(member, &state.load));
-        findings.extend(check_heartbeats(seen, member, &state.load));
     }
 }
 
@@ -153,31 +135,6 @@ fn check_open_files(member: &MemberFacts, load: &Load) -> Option<Finding> {
     })
 }
 
-fn check_disk(member: &MemberFacts, load: &Load) -> Option<Finding> {
-    let Load { fsyncs, slow_fsyncs, .. } = *load;
-    (slow_fsyncs >= SLOW_EVENTS_MIN && slow_fsyncs > fsyncs / 100.0).then(|| {
-        Finding::about(member, Cause::SlowDisk, "has a slow disk")
-            .evidence([format!(
-                "{slow_fsyncs} of {fsyncs} WAL fsyncs since its start took over {SLOW_FSYNC_SECONDS} s"
-            )])
-            .cure([Step::manual("move the data to a faster disk, or other I/O away from this one")])
-    })
-}
-
-fn check_heartbeats(seen: &Observations, member: &MemberFacts, load: &Load) -> Option<Finding> {
-    let minutes = (seen.now.as_duration().as_secs_f64() - load.started_unix_seconds?) / 60.0;
-    let late = load.late_heartbeats;
-    (late >= SLOW_EVENTS_MIN && late >= minutes).then(|| {
-        Finding::about(
-            member,
-            Cause::SlowHeartbeats,
-            "sends heartbeats late, which can cause elections",
-        )
-        .evidence([format!("{late} late heartbeats in the {minutes:.0} minutes since its start")])
-        .cure([Step::manual("check its disk latency and CPU load, or raise --heartbeat-interval")])
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -187,7 +144,6 @@ mod tests {
         let state = Some(MemberState { load, ..MemberState::default() });
         let live = Some(LiveFacts { state, ..LiveFacts::default() });
         let seen = Observations {
-            now: jiff::Timestamp::from_second(6000).unwrap(),
             members: vec![MemberFacts { live, ..MemberFacts::default() }],
             ..Observations::default()
         };
@@ -197,13 +153,8 @@ mod tests {
     }
 
     #[test]
-    fn only_sustained_slowness_and_much_free_space_are_reported() {
-        let idle = Load { started_unix_seconds: Some(0.0), ..Load::default() };
-        assert_eq!(causes(Load { fsyncs: 100.0, slow_fsyncs: 10.0, ..idle }), []);
-        assert_eq!(causes(Load { fsyncs: 1e6, slow_fsyncs: 500.0, ..idle }), []);
-        assert_eq!(causes(Load { fsyncs: 1e4, slow_fsyncs: 500.0, ..idle }), [Cause::SlowDisk]);
-        assert_eq!(causes(Load { late_heartbeats: 60.0, ..idle }), []);
-        assert_eq!(causes(Load { late_heartbeats: 600.0, ..idle }), [Cause::SlowHeartbeats]);
+    fn only_limits_and_much_free_space_are_reported() {
+        let idle = Load::default();
         assert_eq!(causes(Load { file_bytes: 50 << 20, used_bytes: 1, ..idle }), []);
         assert_eq!(
             causes(Load { file_bytes: 500 << 20, used_bytes: 1, ..idle }),

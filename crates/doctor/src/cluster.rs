@@ -1,79 +1,21 @@
-//! Rules about the whole cluster: its membership, its quorum, and whether the data is equal.
+//! Rules about the whole cluster: its quorum, and whether the data is equal.
 
 use crate::{
     diagnosis::is_explained,
     facts::{MemberFacts, Observations},
     finding::{Cause, Finding, Step},
-    live::{FaultKind, ListedMember, LiveFacts, MemberState},
+    live::{FaultKind, ListedMember, LiveFacts},
 };
 use etcd_live::HashVote;
 use hosts::quote;
 
-/// Finds running members that hold other data than the rest.
+/// Finds running members that hold other data than the rest of their cluster.
 pub(crate) fn diagnose_data(seen: &Observations, findings: &mut Vec<Finding>) {
-    for member in seen.members.iter().filter(|member| seen.is_reinitialised(member)) {
-        let finding =
-            Finding::about(member, Cause::OtherCluster, "has started a new, different cluster");
-        let evidence = "a stopped member has the data of a larger cluster, at a higher revision";
-        let cure = [member.stop(), Step::manual("start the other members")];
-        findings.push(
-            finding.evidence([evidence.to_owned()]).cure(cure).cure(seen.replace_member(member)),
-        );
-    }
-    let Some(reference) = seen.reference() else { return };
-    for member in &seen.members {
-        let foreign = member.state().filter(|state| state.cluster_id != reference.cluster_id);
-        if let Some(state) = foreign.filter(|_| !is_explained(findings, member)) {
-            let finding = report_other_cluster(seen, member, state, reference);
-            if findings.iter().all(|earlier| earlier.summary != finding.summary) {
-                findings.push(finding);
-            }
-        }
-    }
     for outlier in compare_hashes(seen) {
         // A repair would leave the alarm active, and a replacement cures both.
         findings.retain(|it| it.cause != Cause::DataDamaged || it.member != outlier.member);
         findings.push(outlier);
     }
-}
-
-fn report_other_cluster(
-    seen: &Observations,
-    member: &MemberFacts,
-    state: &MemberState,
-    reference: &MemberState,
-) -> Finding {
-    let describe = |state: &MemberState| {
-        let names: Vec<_> = state.members.iter().map(|listed| listed.name.as_str()).collect();
-        let (id, revision) = (state.cluster_id, state.revision);
-        format!("cluster ID {id} has {}, at revision {revision}", names.join(", "))
-    };
-    // The name is not enough: Kubernetes' cluster for events often has the same names.
-    let endpoint = member.live.as_ref().map_or("", |live| &live.endpoint);
-    let own = state.members.iter().find(|listed| listed.id == state.id);
-    let is_listed = |listed: &ListedMember| {
-        listed.has_client_url(endpoint) || own.is_some_and(|own| own.peer_urls == listed.peer_urls)
-    };
-    let is_expected = reference.members.len() > 1 && reference.members.iter().any(is_listed);
-    if !is_expected && seen.cluster_file.is_none() {
-        return Finding::new(Cause::OtherCluster, "the endpoints belong to different clusters")
-            .evidence([describe(state), describe(reference)])
-            .cure([Step::manual("specify the endpoints of one cluster")]);
-    }
-    let cure = if state.revision > reference.revision {
-        // The majority may be the part that started empty.
-        let text = format!(
-            "{} has the higher revision, so the others may have lost their data; if so, rebuild the cluster from it, and otherwise replace it",
-            member.name
-        );
-        let from = format!("--from-member {}", quote(&member.name));
-        vec![Step::run(text, seen.recover_command("plan", &from))]
-    } else {
-        seen.replace_member(member)
-    };
-    Finding::about(member, Cause::OtherCluster, "belongs to a different cluster than the others")
-        .evidence([describe(state), describe(reference)])
-        .cure(cure)
 }
 
 /// The CORRUPT alarm does not reliably name the member, so the majority of hashes decides.
@@ -117,17 +59,11 @@ fn compare_hashes(seen: &Observations) -> Vec<Finding> {
             let predicate = "does not respond, while alarm CORRUPT is active and the others agree";
             Finding::about(member, Cause::DataDiffers, predicate).cure(seen.replace_member(member))
         }
-        (None, []) if vote.differ && hashes.len() == members => Finding::new(
-            Cause::DataDiffers,
-            "members hold different data, and no majority agrees",
-        )
-        .cure([
-            Step::manual("find the member whose data is correct, then stop etcd on all hosts"),
-            Step::run(
-                "rebuild the cluster from that member, or from a backup (see docs/runbook.md)",
-                seen.recover_command("run", "--from-member MEMBER"),
-            ),
-        ]),
+        (None, []) if vote.differ && hashes.len() == members => {
+            Finding::new(Cause::DataDiffers, "members hold different data, and no majority agrees")
+                .cure([Step::manual("find the member whose data is correct")])
+                .cure(seen.rebuild_running("MEMBER", ""))
+        }
         _ => Finding::new(
             Cause::DataDiffers,
             "members hold different data, but too few could be compared",
@@ -188,9 +124,10 @@ pub(crate) fn diagnose_availability(seen: &Observations, findings: &mut Vec<Find
                 Finding::about(member, Cause::ForcedNewCluster, "has --force-new-cluster set");
             let effect =
                 "each start removes all other members, and drops the writes that only they have";
-            let step = Step::manual(
-                "remove that setting before etcd starts again; the flag is for one start only",
-            );
+            let step = Step::manual(format!(
+                "remove that setting from {} before etcd starts again; it is for one start only",
+                member.settings()
+            ));
             findings.push(finding.evidence([effect.to_owned()]).cure([step]));
         }
     }
@@ -314,13 +251,8 @@ fn report_failure(seen: &Observations, member: &MemberFacts) -> Option<Finding> 
 fn start_or_replace(seen: &Observations, member: &MemberFacts) -> Vec<Step> {
     let mut steps = vec![member.start()];
     if seen.has_quorum() == Some(true) {
-        steps.extend(seen.replace_member(member).into_iter().map(|step| Step {
-            text: format!(
-                "only if it fails with `tocommit … out of range`, or its host is lost: {}",
-                step.text
-            ),
-            ..step
-        }));
+        let condition = "only if it fails with `tocommit … out of range`, or its host is lost: ";
+        steps.extend(seen.replace_member(member).into_iter().map(|step| step.prefixed(condition)));
     }
     steps
 }
@@ -335,7 +267,7 @@ fn report_never_started(seen: &Observations, listed: &ListedMember) -> Finding {
         cure.push(Step::run("or, if it was added by mistake, remove it", remove).on(member));
     } else if !listed.is_learner {
         evidence.push(format!("quorum now needs {} of {voters} members", voters / 2 + 1));
-        cure.push(rebuild_from_member(seen, "or, if it cannot start and there is no quorum"));
+        cure.extend(rebuild_from_member(seen, "or, if it cannot start and there is no quorum"));
     }
     Finding::new(
         Cause::MemberNeverStarted,
@@ -391,40 +323,50 @@ fn report_no_quorum(seen: &Observations, causes: &[Finding]) -> Finding {
         .evidence(leaderless.map(|(member, _)| format!("{} has no leader", member.name)))
         .evidence(doubt)
         .cure([Step::manual(first)])
-        .cure(rebuild)
+        .cure(rebuild.into_iter().flatten())
 }
 
-/// Rebuilds the cluster from the member with the latest data, unless some members were not seen.
-pub(crate) fn rebuild_from_member(seen: &Observations, condition: &str) -> Step {
+/// Rebuilds the cluster from the member with the latest data. Members that were not seen are
+/// omitted, unless they are enough to have a quorum of their own.
+pub(crate) fn rebuild_from_member(seen: &Observations, condition: &str) -> Vec<Step> {
     let unseen = seen.members.iter().filter(|it| it.is_unseen()).map(|it| &it.name);
     let unseen = unseen.chain(list_unqueried(seen).map(|listed| &listed.name));
     let unseen: Vec<_> = unseen.chain(&seen.unexamined).map(String::as_str).collect();
-    if !unseen.is_empty() {
-        return Step::manual(format!(
-            "{condition}, see docs/runbook.md; first check the state of {} on the hosts themselves",
-            unseen.join(", ")
-        ));
-    }
     let has_data = |member: &&MemberFacts| {
         seen.responding().any(|(running, _)| running.name == member.name)
             || member.data.last_index().is_some() && !crate::data::is_foreign(seen, member)
     };
     let survivors: Vec<_> = seen.members.iter().filter(has_data).collect();
+    let names = unseen.join(", ");
+    let voters = seen.listed_members().iter().filter(|listed| !listed.is_learner).count();
+    // A member that accepts connections is not gone: it may only be waiting for quorum.
+    let runs = seen.members.iter().any(|it| it.is_unseen() && it.fault() == Some(FaultKind::Hangs));
+    if !unseen.is_empty() && (unseen.len() * 2 > voters || runs || survivors.is_empty()) {
+        return vec![Step::manual(format!(
+            "{condition}, see docs/runbook.md; first check the state of {names} on the hosts themselves"
+        ))];
+    }
     // `recover` compares the raft terms and indexes of the data itself.
     let (source, name) = match survivors[..] {
-        [] => {
-            let restore = seen.restore_cluster();
-            return Step { text: format!("{condition}, {}", restore.text), ..restore };
-        }
+        [] => return vec![seen.restore_cluster().prefixed(&format!("{condition}, "))],
         [only] if seen.cluster_file.is_some() => {
             (format!("the data of {}", only.name), only.etcd_name())
         }
         _ => ("the latest surviving data".to_owned(), "newest"),
     };
-    Step::run(
-        format!("{condition}, rebuild the cluster from {source} (see docs/runbook.md)"),
-        seen.recover_command("run", &format!("--from-member {}", quote(name))),
-    )
+    let from = format!("--from-member {}", quote(name));
+    if unseen.is_empty() {
+        let text = format!("{condition}, rebuild the cluster from {source} (see docs/runbook.md)");
+        return vec![Step::run(text, seen.recover_command("run", &from))];
+    }
+    let edit = seen.cluster_file.as_ref().map(|file| {
+        Step::manual(format!("{condition}, remove the host of {names} from {}", file.display()))
+    });
+    let text = format!(
+        "{condition}, rebuild the cluster without {names} from {source}; etcd must then stay stopped there"
+    );
+    let present = seen.members.iter().filter(|it| !it.is_unseen());
+    edit.into_iter().chain([Step::run(text, seen.recover_on(present, &from))]).collect()
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 use crate::{
     facts::{MemberFacts, Observations},
     finding::Step,
+    live::{ListedMember, address},
 };
 use hosts::{
     discover::{HOST_PLACEHOLDER, host_of_platform_member, host_of_url, remote_host_of_url},
@@ -10,6 +11,7 @@ use hosts::{
     quote,
     spec::Service,
 };
+use std::collections::BTreeSet;
 
 impl Observations {
     /// Gives the member new data. That needs the quorum of the others.
@@ -22,18 +24,111 @@ impl Observations {
             .filter(|name| !name.is_empty());
         let name = name.map_or("MEMBER".to_owned(), quote);
         let text = "replace the member; the cluster loses no writes, and its old data is kept";
-        let step = |condition: &str| match self.platform() {
+        let step = match self.platform() {
             Some(platform) => {
-                Step::manual(format!("{condition}replace the member: {}", replace_advice(platform)))
+                Step::manual(format!("replace the member: {}", replace_advice(platform)))
             }
-            None => Step::run(format!("{condition}{text}"), self.recover_command("replace", &name)),
+            None => Step::run(text, self.recover_command("replace", &name)),
         };
-        vec![match self.has_quorum() {
-            Some(true) => step(""),
-            _ if self.listed_members().len() == 1 => self.restore_cluster(),
-            Some(false) => step("once the cluster has quorum, "),
-            None => step("if the other members have quorum, "),
-        }]
+        match self.has_quorum() {
+            Some(true) => self.prepare_replacement(member).into_iter().chain([step]).collect(),
+            _ if self.listed_members().len() == 1 => vec![self.restore_cluster()],
+            Some(false) => vec![step.prefixed("once the cluster has quorum, ")],
+            None => vec![step.prefixed("if the other members have quorum, ")],
+        }
+    }
+
+    /// Removes the reasons for which `recover replace` would refuse: etcd adds no member while
+    /// another one is down or a learner, or while the database is full.
+    fn prepare_replacement(&self, member: &MemberFacts) -> Vec<Step> {
+        let Some((server, state)) = self.serving().next().filter(|_| self.platform().is_none())
+        else {
+            return Vec::new();
+        };
+        let change = |text: String, verb: &str, listed: &ListedMember| {
+            let command = format!("{} member {verb} {}", self.etcdctl(server), listed.id);
+            Step::run(text, command).on(server)
+        };
+        let is_full = state.has_alarm("NOSPACE");
+        let mut steps = Vec::new();
+        for listed in self.listed_members() {
+            let name =
+                if listed.name.is_empty() { listed.id.to_string() } else { listed.name.clone() };
+            let has_failed = self.members.iter().any(|it| it.is(listed) && it.has_failed());
+            let is_cut_off = self.is_linked(listed.id).map_or(has_failed, |is_linked| !is_linked);
+            let serves =
+                self.responding().any(|(it, state)| state.id == listed.id && it.is_serving());
+            let is_down = !serves && (is_cut_off || listed.name.is_empty());
+            steps.extend(match (member.is(listed), is_down) {
+                (true, true) if is_full => {
+                    let text = "remove the member, so that the others can be defragmented";
+                    Some(change(text.to_owned(), "remove", listed))
+                }
+                (false, true) => {
+                    let text = format!(
+                        "start {name}, which is down too; or, if it is also lost, remove it now and replace it afterwards"
+                    );
+                    Some(change(text, "remove", listed))
+                }
+                (false, false) if listed.is_learner => {
+                    Some(change(format!("promote the learner {name}"), "promote", listed))
+                }
+                _ => None,
+            });
+        }
+        steps.extend(is_full.then(|| self.doctor_fix("free space, and disarm the alarm NOSPACE")));
+        steps
+    }
+
+    /// Rebuilds the cluster from one member while others serve, which `recover` would refuse.
+    pub(crate) fn rebuild_running(&self, source: &str, condition: &str) -> Vec<Step> {
+        let running = self.members.iter().filter(|member| member.state().is_some());
+        let text =
+            format!("rebuild the cluster from {source}; the old data of all members is kept");
+        let from = format!("--from-member {}", quote(source));
+        // The member list of a split cluster lacks some hosts.
+        let command = match self.listed_members().len() < self.members.len() {
+            true => self.recover_on(self.members.iter(), &from),
+            false => self.recover_command("run", &from),
+        };
+        let steps = running.map(MemberFacts::stop).chain([Step::run(text, command)]);
+        steps.map(|step| step.prefixed(condition)).collect()
+    }
+
+    /// For a member with a higher revision than its cluster, which may be the part that started empty.
+    pub(crate) fn choose_data(&self, member: &MemberFacts) -> Vec<Step> {
+        let name = member.etcd_name();
+        let choose = Step::manual(format!(
+            "{name} has the higher revision, so the others may have lost their data; decide whose data is correct"
+        ));
+        let replace = self.replace_member(member).into_iter();
+        let replace = replace.map(|step| step.prefixed("to keep the others' data, "));
+        let rebuild = self.rebuild_running(name, &format!("to keep the data of {name}, "));
+        [choose].into_iter().chain(replace).chain(rebuild).collect()
+    }
+
+    /// A `lifeboat recover run` for exactly these members. A cluster file must already list them.
+    pub(crate) fn recover_on<'m>(
+        &self,
+        members: impl Iterator<Item = &'m MemberFacts>,
+        arguments: &str,
+    ) -> String {
+        if self.cluster_file.is_some() || self.has_only_procedure() {
+            return self.recover_command("run", arguments);
+        }
+        let host = |member: &MemberFacts| {
+            let own = member.local.iter().flat_map(|local| &local.peer_urls);
+            let listed = self.listed_members().iter().filter(|it| it.name == member.name);
+            let endpoint =
+                member.live.as_ref().map(|it| format!("http://{}", address(&it.endpoint)));
+            let mut urls = own.chain(listed.flat_map(|it| &it.peer_urls)).chain(&endpoint);
+            let remote = urls.clone().find_map(|url| remote_host_of_url(url));
+            remote.or_else(|| host_of_url(urls.next_back()?))
+        };
+        let hosts = Vec::from_iter(members.filter_map(host).collect::<BTreeSet<_>>()).join(",");
+        let cluster = self.invocation.cluster.iter().map(|name| format!(" --cluster {name}"));
+        let cluster: String = cluster.collect();
+        format!("lifeboat recover run {arguments} --discover {}{cluster}", quote(&hosts))
     }
 
     /// The distribution that runs the cluster, if a host shows one.
@@ -75,8 +170,7 @@ impl Observations {
                     None if !hosts.contains(HOST_PLACEHOLDER) => &discover,
                     _ => "",
                 };
-                let dry_run = if command == "plan" { "--dry-run" } else { "" };
-                line(&["run", arguments, members, &cluster, dry_run])
+                line(&["run", arguments, members, &cluster])
             }
         }
     }
@@ -126,7 +220,12 @@ impl MemberFacts {
     pub(crate) fn start(&self) -> Step {
         match self.service() {
             Some(Service::Systemd(unit)) => {
-                Step::run("start etcd", format!("systemctl restart {}", quote(unit))).on(self)
+                // etcd reports that it is ready only once it has quorum, and systemd refuses to
+                // start a unit that has just failed several times.
+                let unit = quote(unit);
+                let start =
+                    format!("systemctl reset-failed {unit}; systemctl restart --no-block {unit}");
+                Step::run("start etcd", start).on(self)
             }
             Some(Service::Command(commands)) => Step::run("start etcd", &commands.start).on(self),
             Some(Service::StaticPod(_)) => Step::manual(
@@ -203,8 +302,8 @@ mod tests {
             );
         }
         assert_eq!(
-            seen.recover_command("plan", "--from-member m1"),
-            "lifeboat recover run --from-member m1 --backup /srv --cluster prod --dry-run"
+            seen.recover_command("run", "--from-member m1"),
+            "lifeboat recover run --from-member m1 --backup /srv --cluster prod"
         );
     }
 }

@@ -1,6 +1,7 @@
 //! What a member's data directory holds.
 
 mod startup;
+mod upgrade;
 mod versions;
 
 use crate::{
@@ -23,6 +24,7 @@ use serde::{Deserialize, Serialize};
 use std::{io::ErrorKind, path::Path};
 
 pub(crate) use startup::is_foreign;
+pub(crate) use upgrade::lacks_upgrade_facts;
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct DataFacts {
@@ -94,7 +96,7 @@ impl DataFacts {
         own.map(|own| own.name.as_str())
     }
 
-    fn outline(&self) -> Option<&Outline> {
+    pub(crate) fn outline(&self) -> Option<&Outline> {
         if let Contents::Data(outline) = &self.contents { Some(outline) } else { None }
     }
 
@@ -129,7 +131,9 @@ fn has_responded(member: &MemberFacts) -> bool {
 /// Reads what takes no pass over the database. etcd may be running.
 pub(crate) fn read(member: &mut MemberFacts) {
     let Some(files) = locate(member) else {
-        return member.unchecked.push("its data: the data directory is unknown".to_owned());
+        let is_unknown = member.local.as_ref().is_none_or(|local| local.unmounted_dir.is_none());
+        let why = "its data: the data directory is unknown";
+        return member.unchecked.extend(is_unknown.then(|| why.to_owned()));
     };
     if is_full_tmpfs(&files.data_dir) {
         return member.unchecked.push("its data: free some space first".to_owned());
@@ -227,7 +231,7 @@ pub(crate) fn verify(member: &mut MemberFacts) {
 
 pub(crate) fn diagnose(seen: &Observations, findings: &mut Vec<Finding>) {
     startup::diagnose(seen, findings);
-    versions::warn_of_upgrades(seen, findings);
+    upgrade::diagnose(seen, findings);
     if seen.reference().is_none() {
         report_stored_alarms(seen, findings);
     }

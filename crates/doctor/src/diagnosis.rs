@@ -1,11 +1,13 @@
 //! Applies all rules to the observations.
 
 use crate::{
-    address, backups, capacity, certificates, cluster, data,
+    address, backups, capacity, certificates,
+    checks::{self, CheckResult},
+    cluster, data, durability,
     facts::{MemberFacts, Observations},
     files,
     finding::{Cause, Finding, Severity},
-    logs, objects, other_members,
+    logs, membership, objects, stability,
 };
 use advice::FailureKind;
 use jiff::Timestamp;
@@ -24,6 +26,8 @@ pub struct Diagnosis {
     pub members: Vec<MemberSummary>,
     /// The most likely cause first, warnings last.
     pub findings: Vec<Finding>,
+    /// The checks that "healthy" rests on.
+    pub checks: Vec<CheckResult>,
     /// What could not be checked, and why.
     pub unchecked: Vec<String>,
 }
@@ -48,21 +52,24 @@ impl Diagnosis {
         // Later rules look at the findings of earlier ones, to omit what is already explained.
         for diagnose in [
             files::diagnose,
+            durability::diagnose,
             certificates::diagnose,
             data::diagnose,
             address::diagnose,
             capacity::diagnose,
             backups::diagnose,
             objects::diagnose,
+            membership::diagnose,
             cluster::diagnose_data,
             logs::diagnose,
             cluster::diagnose_availability,
             certificates::diagnose_access,
+            stability::diagnose,
         ] {
             diagnose(seen, &mut findings);
         }
         findings.sort_by_key(|finding| finding.cause);
-        other_members::diagnose(seen, &mut findings);
+        membership::prefer_replacement(seen, &mut findings);
         logs::add_evidence(seen, &mut findings);
         let mut unchecked = seen.unchecked.clone();
         for member in &seen.members {
@@ -76,6 +83,7 @@ impl Diagnosis {
             has_quorum: seen.has_quorum(),
             members: seen.members.iter().map(MemberSummary::of).collect(),
             findings,
+            checks: checks::list(seen),
             unchecked,
         }
     }

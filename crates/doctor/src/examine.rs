@@ -17,7 +17,11 @@ use crate::{
 use advice::{Advice, Explain, FailureKind, advise};
 use etcd_live::{ConnectOptions, Connector, Endpoint, LiveError, one_line};
 use futures::future::join_all;
-use hosts::spec::{ClusterSpec, ResolvedHost};
+use hosts::{
+    discover::{HostReport, visit_this_host},
+    platform::{OtherDatastore, Platform},
+    spec::{ClusterSpec, ResolvedHost},
+};
 use jiff::Timestamp;
 use serde::de::DeserializeOwned;
 use std::{io, path::PathBuf, time::Duration};
@@ -74,6 +78,14 @@ pub enum ExamineError {
     /// This host has no etcd.
     #[error("found no etcd on this host")]
     NoEtcd,
+    /// A distribution keeps its data elsewhere.
+    #[error("{sentence}")]
+    OtherDatastore {
+        /// Names the distribution and its datastore.
+        sentence: String,
+        /// Whether k3s can move the data to etcd.
+        can_migrate: bool,
+    },
     /// Reading this host's units and files took too long.
     #[error("this host did not respond in time while searching for etcd")]
     HostHangs,
@@ -85,10 +97,21 @@ pub enum ExamineError {
     Ssh(#[source] io::Error),
 }
 
+impl ExamineError {
+    fn of_missing_etcd(report: &HostReport) -> Self {
+        let other = report.installations.iter().find_map(|it| {
+            let can_migrate =
+                (it.platform, it.other_datastore) == (Platform::K3s, Some(OtherDatastore::Sqlite));
+            Some(Self::OtherDatastore { sentence: it.explain_other_datastore()?.0, can_migrate })
+        });
+        other.unwrap_or(Self::NoEtcd)
+    }
+}
+
 impl Explain for ExamineError {
     fn kind(&self) -> FailureKind {
         match self {
-            Self::NoEtcd => FailureKind::Settings,
+            Self::NoEtcd | Self::OtherDatastore { .. } => FailureKind::Settings,
             Self::Live(error) => error.kind(),
             Self::HostHangs | Self::Ssh(_) => FailureKind::Failed,
         }
@@ -99,6 +122,13 @@ impl Explain for ExamineError {
             Self::NoEtcd => advise!(
                 "specify a data directory or a cluster file; an etcd is found only if it runs or has a unit, manifest or container, and may be visible only to root",
                 "examine a cluster from here" => Endpoints,
+            ),
+            Self::OtherDatastore { can_migrate: true, .. } => advise!(
+                "there is no etcd to examine; to move the data to etcd, copy server/db and server/token to a safe place, add `cluster-init: true` to the config file of k3s, and restart k3s"
+            ),
+            Self::OtherDatastore { .. } => advise!(
+                "Lifeboat supports only etcd; use that datastore's own tools",
+                "examine an external etcd" => Endpoints,
             ),
             Self::HostHangs => advise!(
                 "check its load, and its disks with dmesg",
@@ -153,18 +183,19 @@ impl Examination {
         match scope {
             Scope::ThisHost { options, endpoints } => {
                 // On an overloaded host, a late result is better than none.
-                let found = timeout_at(started + patience * 6, LocalMember::discover()).await;
-                let mut found = match found {
+                let report = timeout_at(started + patience * 6, visit_this_host()).await;
+                let report = match report {
                     Err(_) if endpoints.is_empty() => return Err(ExamineError::HostHangs),
-                    found => found.unwrap_or_default(),
+                    report => report.unwrap_or_default(),
                 };
+                let mut found = LocalMember::discover(&report);
                 found.retain(|local| {
                     endpoints.is_empty() || endpoints.iter().any(|it| listens_on(local, it))
                 });
                 let mut others = endpoints.clone();
                 others.retain(|endpoint| !found.iter().any(|local| listens_on(local, endpoint)));
                 if found.is_empty() && others.is_empty() {
-                    return Err(ExamineError::NoEtcd);
+                    return Err(ExamineError::of_missing_etcd(&report));
                 }
                 examination.examine_here(found, options, &others, on_waiting).await?;
                 // A config file that was not read may only be out of this user's sight.
@@ -245,8 +276,8 @@ impl Examination {
                 continue;
             };
             let mut stored = member.clone();
-            let _ = timeout_at(deadline - self.patience / 2, in_thread(&mut stored, &[data::read]))
-                .await;
+            let _ =
+                timeout_at(deadline - self.patience / 2, in_thread(&mut stored, data::read)).await;
             has_own_list |= !stored.data.recorded_members().is_empty();
             let known = peers::list(&stored);
             guessed.extend(known.iter().filter_map(|it| peers::guess_client_url(member, it)));
@@ -257,7 +288,8 @@ impl Examination {
         let mut responses = match &connector {
             Ok(connector) => {
                 let known: Vec<_> = recorded.iter().cloned().chain(guessed).collect();
-                Watch { connector, deadline, on_waiting }.run(&seeds, Some(&known)).await
+                let watch = Watch { connector, deadline, on_waiting, waits_for_start: true };
+                watch.run(&seeds, Some(&known)).await
             }
             Err(why) => seeds.iter().map(|endpoint| LiveFacts::unusable(endpoint, why)).collect(),
         }
@@ -291,6 +323,11 @@ impl Examination {
             if is_relevant || !live.is_discovered {
                 add_response(&mut members, live, &listed);
             }
+        }
+        if let Ok(connector) = &connector {
+            let deadline = deadline.max(Instant::now() + self.patience / 5);
+            let watch = Watch { connector, deadline, on_waiting: &|_| {}, waits_for_start: false };
+            self.seen.stray_endpoints = peers::query_unlisted(&watch, &mut members, &listed).await;
         }
         self.seen.unexamined.retain(|name| members.iter().all(|it| it.name != *name));
         self.seen.unexamined.dedup();
@@ -381,13 +418,12 @@ fn add_response(members: &mut Vec<MemberFacts>, live: LiveFacts, listed: &[Liste
     let by_url =
         || listed.iter().find(|it| it.has_client_url(&live.endpoint)).map(|it| it.name.as_str());
     let name = live.name().or_else(by_url).unwrap_or(&live.endpoint).to_owned();
-    let identity = live.state.as_ref().map(|state| (state.cluster_id, state.id));
-    let is_same = |member: &MemberFacts| match (member.state(), identity) {
-        (Some(state), Some(identity)) => (state.cluster_id, state.id) == identity,
+    let is_same = |member: &MemberFacts| match (member.state(), &live.state) {
+        (Some(known), Some(state)) => known.is_same_server(state),
         _ => member.name == name && (live.is_discovered || member.local.is_some()),
     };
     match members.iter_mut().find(|member| is_same(member)) {
-        Some(known) if known.state().is_none() && identity.is_some() => known.live = Some(live),
+        Some(known) if known.state().is_none() && live.state.is_some() => known.live = Some(live),
         Some(_) => {}
         None => members.push(MemberFacts { name, live: Some(live), ..MemberFacts::default() }),
     }

@@ -11,7 +11,7 @@ use crate::{
     logs::LogFacts,
     objects::ObjectFacts,
 };
-use etcd_schema::{ClusterId, MemberId};
+use etcd_schema::MemberId;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
@@ -29,6 +29,8 @@ pub(crate) struct Observations {
     pub(crate) backups: Option<BackupFacts>,
     /// The names of members that a local member knows of, but that could not be queried.
     pub(crate) unexamined: Vec<String>,
+    /// The API server's endpoints at which no member responds.
+    pub(crate) stray_endpoints: Vec<String>,
     /// Checks of the whole cluster that were not made, and why.
     pub(crate) unchecked: Vec<String>,
 }
@@ -123,8 +125,8 @@ impl Observations {
     pub(crate) fn reference(&self) -> Option<&MemberState> {
         let all = self.members.iter().filter(|member| !self.is_reinitialised(member));
         let states = || all.clone().filter_map(MemberFacts::state);
-        let responding = |id: ClusterId| states().filter(|state| state.cluster_id == id).count();
-        states().max_by_key(|it| (responding(it.cluster_id), it.members.len(), it.applied_index))
+        let responding = |of| states().filter(|state| state.is_in_cluster_of(of)).count();
+        states().max_by_key(|it| (responding(it), it.members.len(), it.applied_index))
     }
 
     /// Whether the member runs a new cluster, while the data of a stopped member lists it in a
@@ -142,9 +144,9 @@ impl Observations {
 
     /// The members of that cluster that responded.
     pub(crate) fn responding(&self) -> impl Iterator<Item = (&MemberFacts, &MemberState)> {
-        let cluster = self.reference().map(|state| state.cluster_id);
+        let reference = self.reference();
         let states = self.members.iter().filter_map(|member| Some((member, member.state()?)));
-        states.filter(move |(_, state)| Some(state.cluster_id) == cluster)
+        states.filter(move |(_, state)| reference.is_some_and(|it| state.is_in_cluster_of(it)))
     }
 
     /// The voting members of that cluster through which it agreed on a request.

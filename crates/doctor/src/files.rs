@@ -27,9 +27,21 @@ pub(crate) struct FileFacts {
     disks: Vec<space::Disk>,
     /// The number of its open files and their limit, if they are exhausted.
     descriptors: Option<(usize, usize)>,
+    /// Whether the host has etcd data at the path that its container does not mount.
+    pub(crate) has_unmounted_data: bool,
 }
 
 impl FileFacts {
+    /// Whether the file systems of the data were examined.
+    pub(crate) fn has_disks(&self) -> bool {
+        !self.disks.is_empty()
+    }
+
+    /// A directory of the data that is on tmpfs or ramfs.
+    pub(crate) fn directory_in_memory(&self) -> Option<&Path> {
+        self.disks.iter().find_map(space::Disk::directory_in_memory)
+    }
+
     /// The changes of owner and mode that let etcd start, and are safe.
     pub(crate) fn owner_fix(&self) -> Option<OwnerFix> {
         self.owner.as_ref()?.fix()
@@ -54,6 +66,10 @@ impl Layout {
 
 pub(crate) fn read(member: &mut MemberFacts) {
     let Some(local) = &member.local else { return };
+    if let Some(dir) = &local.unmounted_dir {
+        member.files.has_unmounted_data = dir.join("member").is_dir();
+        return;
+    }
     let Some(layout) = Layout::of(local) else { return };
     let mut facts = FileFacts { is_in_use: member.state().is_some(), ..FileFacts::default() };
     if !facts.is_in_use {

@@ -5,7 +5,7 @@ use serde::Serialize;
 
 /// What is wrong. Findings are sorted in this order: causes come before their symptoms, and cures
 /// that keep all data before those that may not. The names appear in JSON.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, strum::VariantArray)]
 #[serde(rename_all = "snake_case")]
 pub enum Cause {
     /// etcd rejects the user, so the rest of the diagnosis is incomplete.
@@ -56,6 +56,8 @@ pub enum Cause {
     DataTooNew,
     /// The data has v2 keys, with which etcd 3.6 does not start.
     V2Data,
+    /// The data is in no volume of its container, so each restart deletes it.
+    DataOutsideVolume,
     /// The member was removed from the cluster.
     MemberRemoved,
     /// The member belongs to another cluster.
@@ -92,6 +94,10 @@ pub enum Cause {
     QuotaNearlyReached,
     /// The file system of the data is nearly full.
     DiskNearlyFull,
+    /// The data is on tmpfs, so a reboot deletes it.
+    DataInMemory,
+    /// Settings, the API server or the last backup name other members than the cluster does.
+    MembersDisagree,
     /// etcd was recently killed for lack of memory, and has been restarted.
     RecentOomKill,
     /// etcd is close to its limit of open files.
@@ -100,10 +106,12 @@ pub enum Cause {
     ClientsRejected,
     /// A certificate expires soon.
     CertificateExpiresSoon,
-    /// etcd runs, but its data would keep the next release from starting.
+    /// etcd runs, but its data or flags would keep the next release from starting.
     UpgradeBlocked,
     /// Writes to the disk are slow.
     SlowDisk,
+    /// The leader has changed many times recently.
+    FrequentElections,
     /// The leader sends heartbeats late.
     SlowHeartbeats,
     /// The members' clocks differ.
@@ -117,6 +125,9 @@ pub enum Cause {
 }
 
 impl Cause {
+    /// Every cause.
+    pub const ALL: &[Self] = <Self as strum::VariantArray>::VARIANTS;
+
     /// Whether a member with this fault can serve again with the data that it has.
     pub(crate) fn spares_data(self) -> bool {
         let is_disk_broken = matches!(self, Self::DiskReadOnly | Self::DiskError);
@@ -206,6 +217,11 @@ impl Step {
     /// A command to run on this machine.
     pub(crate) fn run(text: impl Into<String>, command: impl Into<String>) -> Self {
         Self { command: Some(command.into()), ..Self::manual(text) }
+    }
+
+    /// Puts a condition before the text.
+    pub(crate) fn prefixed(self, prefix: &str) -> Self {
+        Self { text: format!("{prefix}{}", self.text), ..self }
     }
 
     /// Moves the command to the member's host.

@@ -1,7 +1,7 @@
 //! Queries the members. One that fails is retried until the deadline, so that a restart or an
 //! election is not mistaken for a fault.
 
-use crate::capacity::Load;
+use crate::{capacity::Load, stability::Counters};
 use etcd_live::{
     ConnectOptions, Connection, Connector, DataHash, DialError, Endpoint, HashKv, LiveError,
     Metrics, one_line,
@@ -84,6 +84,7 @@ pub(crate) struct MemberState {
     /// The peers that it is connected to, if it serves metrics.
     pub(crate) linked_peers: Option<Vec<MemberId>>,
     pub(crate) load: Load,
+    pub(crate) counters: Counters,
 }
 
 /// An entry of a member list.
@@ -115,8 +116,7 @@ impl LiveFacts {
 
     /// The member's own name.
     pub(crate) fn name(&self) -> Option<&str> {
-        let state = self.state.as_ref()?;
-        let own = state.members.iter().find(|listed| listed.id == state.id)?;
+        let own = self.state.as_ref()?.own_entry()?;
         Some(own.name.as_str()).filter(|name| !name.is_empty())
     }
 }
@@ -124,6 +124,35 @@ impl LiveFacts {
 impl MemberState {
     pub(crate) fn has_alarm(&self, name: &str) -> bool {
         self.alarms.iter().any(|alarm| alarm.contains(name))
+    }
+
+    pub(crate) fn own_entry(&self) -> Option<&ListedMember> {
+        self.members.iter().find(|listed| listed.id == self.id)
+    }
+
+    /// Whether both responses are from one server. IDs are not enough: etcd derives them from its
+    /// settings, so servers that started with the defaults, or on copies of a disk, share them.
+    pub(crate) fn is_same_server(&self, other: &Self) -> bool {
+        let entries = self.own_entry().zip(other.own_entry());
+        // Behind a load balancer, the metrics may be those of another member.
+        let starts = self.counters.started.zip(other.counters.started);
+        let starts = starts.filter(|_| self.members.len() == 1);
+        (self.cluster_id, self.id) == (other.cluster_id, other.id)
+            && entries.is_none_or(|(a, b)| (&a.name, &a.client_urls) == (&b.name, &b.client_urls))
+            && starts.is_none_or(|(a, b)| a == b)
+    }
+
+    /// Whether both are in one cluster. `--force-new-cluster` splits one without changing its ID.
+    pub(crate) fn is_in_cluster_of(&self, other: &Self) -> bool {
+        if self.id == other.id {
+            return self.is_same_server(other);
+        }
+        let omits = |one: &Self, id| {
+            !one.members.is_empty() && one.members.iter().all(|listed| listed.id != id)
+        };
+        let has_two_leaders = self.leader.zip(other.leader).is_some_and(|(a, b)| a != b);
+        self.cluster_id == other.cluster_id
+            && !(has_two_leaders && (omits(self, other.id) || omits(other, self.id)))
     }
 }
 
@@ -144,6 +173,8 @@ pub(crate) struct Watch<'a> {
     pub(crate) deadline: Instant,
     /// Called once for each endpoint that is retried.
     pub(crate) on_waiting: &'a dyn Fn(&str),
+    /// Whether an endpoint at which nothing responds is retried.
+    pub(crate) waits_for_start: bool,
 }
 
 enum Progress {
@@ -205,7 +236,9 @@ impl Watch<'_> {
                 }
                 Progress::Served => facts.fault = None,
                 Progress::Failed(fault, state) => {
-                    let is_final = fault.kind.is_on_client_side();
+                    let is_absent = matches!(fault.kind, FaultKind::Refused | FaultKind::Silent);
+                    let is_final =
+                        fault.kind.is_on_client_side() || is_absent && !self.waits_for_start;
                     if let Some(state) = state {
                         if listed.is_some() {
                             unknown.clone_from(&state.members);
@@ -315,6 +348,7 @@ pub(crate) async fn read_state(
         is_cheap_to_hash: status.is_cheap_to_hash(),
         linked_peers: find_linked_peers(&metrics, status.header.member_id, &members),
         load: Load::new(&status, &metrics),
+        counters: Counters::new(&metrics),
         members,
         alarms: status.errors.into_iter().filter(|error| error.contains("alarm")).collect(),
         version: status.version,

@@ -1,12 +1,10 @@
 //! How a member is set up on its host.
 
-use etcd_launch::{EtcdConfig, SettingOrigin};
+use crate::settings::Source;
+use etcd_launch::EtcdConfig;
 use etcd_live::TlsOptions;
 use hosts::{
-    discover::{
-        Finding, HostEtcd, HostReport, TLS_SETTINGS, distribution, visit_this_host,
-        visit_this_host_for,
-    },
+    discover::{Finding, HostEtcd, HostReport, TLS_SETTINGS, distribution, visit_this_host_for},
     platform::Platform,
     quote,
     spec::{ClientCertificates, ResolvedHost, Service},
@@ -15,12 +13,18 @@ use serde::{Deserialize, Serialize};
 use std::{
     collections::BTreeMap,
     fs,
+    net::IpAddr,
     path::{Path, PathBuf},
 };
 
 const ROOT: &str = "0:0";
-const URL_FLAGS: [&str; 3] =
-    ["listen-peer-urls", "listen-client-urls", "initial-advertise-peer-urls"];
+const URL_FLAGS: [&str; 5] = [
+    "listen-peer-urls",
+    "listen-client-urls",
+    "initial-advertise-peer-urls",
+    "advertise-client-urls",
+    "initial-cluster",
+];
 
 /// A member's settings, as far as they are known. Paths are those of its host.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -28,6 +32,8 @@ pub(crate) struct LocalMember {
     pub(crate) name: Option<String>,
     pub(crate) data_dir: Option<PathBuf>,
     pub(crate) wal_dir: Option<PathBuf>,
+    /// Its data or WAL directory inside its container, if that is in no volume.
+    pub(crate) unmounted_dir: Option<PathBuf>,
     /// `USER:GROUP` of the service.
     pub(crate) owner: Option<String>,
     pub(crate) service: Option<Service>,
@@ -47,6 +53,14 @@ pub(crate) struct LocalMember {
     pub(crate) tls_files: BTreeMap<String, PathBuf>,
     /// Those of [`URL_FLAGS`] that are set on its host.
     pub(crate) url_settings: BTreeMap<String, UrlSetting>,
+    /// Where its settings are, if that is known.
+    pub(crate) source: Option<Source>,
+    /// The names of the flags on its command line.
+    pub(crate) flags: Vec<String>,
+    /// The IP addresses of its host.
+    pub(crate) host_addresses: Vec<IpAddr>,
+    /// The `--etcd-servers` of the Kubernetes API server on its host.
+    pub(crate) api_server_urls: Vec<String>,
     /// The names and peer URLs of `--initial-cluster`, which may be long out of date.
     pub(crate) initial_cluster: Vec<(String, String)>,
     /// Whether `--force-new-cluster` is set.
@@ -62,8 +76,7 @@ pub(crate) struct LocalMember {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct UrlSetting {
     pub(crate) urls: Vec<String>,
-    /// Its spelling and its file: `ETCD_LISTEN_PEER_URLS in /etc/default/etcd`.
-    pub(crate) place: String,
+    pub(crate) source: Source,
 }
 
 impl LocalMember {
@@ -90,9 +103,8 @@ impl LocalMember {
 
     /// Finds the members of this host, running or not. Of several clusters, it returns the
     /// distribution's main one, or else one that is down.
-    pub(crate) async fn discover() -> Vec<Self> {
-        let report = visit_this_host().await;
-        let mut found = Self::list(&report).into_iter();
+    pub(crate) fn discover(report: &HostReport) -> Vec<Self> {
+        let mut found = Self::list(report).into_iter();
         let mut unreadable = report.findings.iter().filter_map(|finding| match finding {
             Finding::Unreadable { why, .. } => Some(why.clone()),
             _ => None,
@@ -119,6 +131,7 @@ impl LocalMember {
             }
         }
         main.unchecked.extend(unreadable);
+        main.api_server_urls.clone_from(&report.etcd_servers);
         members.insert(0, main);
         members
     }
@@ -131,7 +144,11 @@ impl LocalMember {
         };
         let Some(dir) = resolve(&self.data_dir) else { return self };
         let mut found = Self::list(&visit_this_host_for(&dir).await).into_iter();
-        match found.find(|(it, _)| resolve(&it.data_dir).as_ref() == Some(&dir)) {
+        let is_same = |it: &Self| {
+            resolve(&it.data_dir).as_ref() == Some(&dir)
+                || it.unmounted_dir.is_some() && it.name == self.name
+        };
+        match found.find(|(it, _)| is_same(it)) {
             // The binary knows its version better than a cluster file.
             Some((host, _)) => {
                 Self { version: host.version.clone().or(self.version), ..self }.or(host)
@@ -151,7 +168,12 @@ impl LocalMember {
             // Its etcd may also have been found as a pod or a process.
             let same = found.iter().position(|(it, _)| it.data_dir == main.data_dir);
             let (process, peers) = same.map(|at| found.remove(at)).unwrap_or_default();
+            // A distribution generates the flags of its etcd for each release.
+            let process = Self { flags: Vec::new(), ..process };
             found.insert(0, (main.or(process), peers));
+        }
+        for (member, _) in &mut found {
+            member.host_addresses.clone_from(&report.addresses);
         }
         found
     }
@@ -161,7 +183,11 @@ impl LocalMember {
             Some(Service::StaticPod(manifest)) => read_pod_user(manifest),
             _ => etcd.unit_user.clone(),
         };
+        // An image or an unknown program may set another directory than etcd's default.
+        let is_pod = matches!(etcd.service, Some(Service::StaticPod(_)));
+        let is_certain = !etcd.wrapped && (is_pod || etcd.config.get("data-dir").is_some());
         Self {
+            unmounted_dir: etcd.unmounted_dir.clone().filter(|_| is_certain),
             data_dir: etcd.data_dir.clone(),
             wal_dir: etcd.wal_dir.clone(),
             owner: owner.or_else(|| etcd.service.as_ref().map(|_| ROOT.to_owned())),
@@ -177,17 +203,7 @@ impl LocalMember {
         let read = |flag: &str| {
             let urls = config.get(flag)?.split(',');
             let urls = urls.map(|url| url.trim().trim_end_matches('/').to_owned()).collect();
-            let place = match config.origin(flag) {
-                SettingOrigin::File(file) => format!("{flag} in {file}"),
-                SettingOrigin::Variable(file) => {
-                    format!("ETCD_{} in {file}", flag.to_uppercase().replace('-', "_"))
-                }
-                SettingOrigin::Flag(file) if !file.starts_with("process ") => {
-                    format!("--{flag} in {file}")
-                }
-                _ => format!("--{flag}"),
-            };
-            Some((flag.to_owned(), UrlSetting { urls, place }))
+            Some((flag.to_owned(), UrlSetting { urls, source: Source::of(config, flag)? }))
         };
         let mut outputs = config.get("log-outputs").unwrap_or_default().split(',');
         Self {
@@ -195,6 +211,8 @@ impl LocalMember {
             client_urls: config.client_urls(),
             peer_urls: config.peer_urls(),
             url_settings: URL_FLAGS.into_iter().filter_map(read).collect(),
+            source: ["data-dir", "name"].into_iter().find_map(|flag| Source::of(config, flag)),
+            flags: config.flags().map(str::to_owned).collect(),
             initial_cluster: config.initial_cluster(),
             forces_new_cluster: config
                 .get("force-new-cluster")
@@ -207,6 +225,7 @@ impl LocalMember {
     fn of_distribution(report: &HostReport) -> Option<Self> {
         let etcd = distribution::find(report, Path::new("/"))?;
         let platform = etcd.installation.platform;
+        let source = Source::of_installation(&etcd.installation);
         let stop_command =
             (!etcd.installation.unit.is_empty()).then(|| etcd.installation.stop_command());
         let service = match platform {
@@ -234,6 +253,7 @@ impl LocalMember {
             tls_files: TLS_SETTINGS.iter().filter_map(locate).collect(),
             // That file is generated, so it is not the place to change a setting.
             url_settings: BTreeMap::new(),
+            source: Some(source),
             ..config.as_ref().map(Self::of_config).unwrap_or_default()
         })
     }
@@ -247,6 +267,7 @@ impl LocalMember {
             name: self.name.or(other.name),
             data_dir: self.data_dir.or(other.data_dir),
             wal_dir: self.wal_dir.or(other.wal_dir),
+            unmounted_dir: self.unmounted_dir.or(other.unmounted_dir),
             owner: self.owner.or(other.owner),
             service: self.service.or(other.service),
             platform: self.platform.or(other.platform),
@@ -257,6 +278,10 @@ impl LocalMember {
             client_tls: pick(self.client_tls, other.client_tls),
             tls_files: pick(self.tls_files, other.tls_files),
             url_settings: pick(self.url_settings, other.url_settings),
+            source: self.source.or(other.source),
+            flags: pick(self.flags, other.flags),
+            host_addresses: pick(self.host_addresses, other.host_addresses),
+            api_server_urls: self.api_server_urls,
             initial_cluster: pick(self.initial_cluster, other.initial_cluster),
             forces_new_cluster: self.forces_new_cluster || other.forces_new_cluster,
             log_file: self.log_file.or(other.log_file),

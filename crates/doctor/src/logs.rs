@@ -5,14 +5,15 @@ mod messages;
 mod rules;
 mod sources;
 
+pub(crate) use messages::DISK_CURE;
 pub(crate) use rules::{add_evidence, diagnose, join_cluster};
 
 use crate::{Cause, facts::MemberFacts, files::Layout, live::FaultKind};
 use entry::{Level, parse, redact};
 use jiff::Timestamp;
-use messages::{EXITS, FROM_PEERS, Message, NOISE, OUT_OF_MEMORY, SUPERVISOR_RESULTS};
+use messages::{EXITS, FROM_PEERS, Message, NOISE, OUT_OF_MEMORY, SLOW_SYNC, SUPERVISOR_RESULTS};
 use serde::{Deserialize, Serialize};
-use std::{cmp::Reverse, collections::BTreeMap, fs, os::unix::fs::MetadataExt};
+use std::{cmp::Reverse, collections::BTreeMap, fs, os::unix::fs::MetadataExt, time::Duration};
 
 const READY: &str = "ready to serve client requests";
 /// A start that is younger than this may not have failed yet, so the one before it counts.
@@ -22,12 +23,14 @@ const CLOSING_MILLISECONDS: i64 = 500;
 const WARNING_SECONDS: i64 = 120;
 /// etcd probes an unhealthy peer every 5 s, so this allows for one missed probe.
 const ONGOING_SECONDS: i64 = 12;
+/// How long slow syncs and elections are reported.
+pub(crate) const RECENT_MINUTES: i64 = 10;
 const OOM_KILL_SECONDS: i64 = 3600;
 
 /// All texts are redacted.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct LogFacts {
-    is_read: bool,
+    pub(crate) is_read: bool,
     /// Why etcd last exited: its own message, then those of its supervisor.
     exit: Vec<String>,
     /// False if etcd has been running since, or its data has changed.
@@ -36,6 +39,27 @@ pub(crate) struct LogFacts {
     oom_kill: Option<String>,
     /// The most frequent first.
     warnings: Vec<Warning>,
+    /// The recent syncs that took over a second, in any start.
+    pub(crate) stalls: Option<Stalls>,
+    /// How many leaders its last start has recently seen elected.
+    pub(crate) elections: u32,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Stalls {
+    pub(crate) count: u32,
+    /// The latest message, and its age.
+    text: String,
+    seconds: i64,
+}
+
+impl Stalls {
+    pub(crate) fn describe(&self) -> String {
+        let Self { count, text, seconds } = self;
+        format!(
+            "{count} slow syncs in the last {RECENT_MINUTES} minutes; {seconds} s ago: `{text}`"
+        )
+    }
 }
 
 /// Warnings that differ only in their numbers.
@@ -51,7 +75,7 @@ struct Warning {
 }
 
 struct Line {
-    /// The same for all lines of one start.
+    /// The same for all lines of one start: the path of a container's log, or systemd's ID.
     start: String,
     at: Timestamp,
     text: String,
@@ -79,6 +103,12 @@ impl LogFacts {
         texts.any(|text| has_any(text, FROM_PEERS))
     }
 
+    /// The warning, if members of another cluster keep contacting it.
+    pub(crate) fn foreign_contact(&self) -> Option<&str> {
+        let mut ongoing = self.warnings.iter().filter(|it| it.is_ongoing);
+        ongoing.find(|it| it.text.contains("cluster ID mismatch")).map(|it| it.text.as_str())
+    }
+
     fn exit_has(&self, parts: &[&str]) -> bool {
         self.has_exited() && self.exit.iter().any(|text| has_any(text, parts))
     }
@@ -92,11 +122,11 @@ fn has_any(text: &str, parts: &[&str]) -> bool {
     parts.iter().any(|part| text.contains(part))
 }
 
-pub(crate) fn read(member: &mut MemberFacts) {
+pub(crate) fn read(member: &mut MemberFacts, limit: Duration) {
     let Some(local) = &member.local else { return };
     let is_down =
         member.live.as_ref().map_or(local.settings_error.is_some(), |it| !it.is_serving());
-    let lines = sources::read(local);
+    let lines = sources::read(local, limit);
     let Some(last) = lines.last() else {
         let why = "its log: not found, or not readable";
         return member.unchecked.extend(member.has_failed().then(|| why.to_owned()));
@@ -105,9 +135,8 @@ pub(crate) fn read(member: &mut MemberFacts) {
     // After a repair or a restore, the log is about other data.
     let database = Layout::of(local).and_then(|it| fs::metadata(it.snap.join("db")).ok());
     let is_of_start = |line: &&Line| !line.is_supervisor || has_any(&line.text, SUPERVISOR_RESULTS);
-    let end = lines.iter().rfind(is_of_start).unwrap_or(last).at.as_millisecond();
-    let is_stale = database.is_some_and(|it| {
-        it.ctime() * 1000 + it.ctime_nsec() / 1_000_000 > end + CLOSING_MILLISECONDS
+    let is_stale = database.is_some_and(|database| {
+        has_changed_since(&database, lines.iter().rfind(is_of_start).unwrap_or(last))
     });
     let may_be_killed = !log.has_exited() || log.exit_has(&["status=9/KILL", "exit code 137"]);
     log.is_exit_current &= is_down && !is_stale;
@@ -119,6 +148,14 @@ pub(crate) fn read(member: &mut MemberFacts) {
         (log.exit, log.is_exit_current) = (vec![redact(&kill)], true);
     }
     member.log = log;
+}
+
+/// The time of a line may be rounded down, so a log file's own time counts too.
+fn has_changed_since(database: &fs::Metadata, line: &Line) -> bool {
+    let changed = |file: &fs::Metadata| file.ctime() * 1000 + file.ctime_nsec() / 1_000_000;
+    let file = Some(&line.start).filter(|start| start.starts_with('/'));
+    let written = file.and_then(|file| fs::metadata(file).ok()).map_or(0, |it| changed(&it));
+    changed(database) > line.at.as_millisecond().max(written) + CLOSING_MILLISECONDS
 }
 
 fn analyse(lines: &[Line], now: i64) -> LogFacts {
@@ -149,8 +186,23 @@ fn analyse(lines: &[Line], now: i64) -> LogFacts {
             && line.at.as_second() > now - OOM_KILL_SECONDS
             && has_any(&line.text, OUT_OF_MEMORY)
     });
+    let is_recent = |line: &&Line| line.at.as_second() > now - RECENT_MINUTES * 60;
+    let slow = lines.iter().filter(is_recent).filter(|line| has_any(&line.text, SLOW_SYNC));
+    // The parsed text has no key of a client that could imitate the message.
+    let slow = slow.map(|line| (line.at, parse(&line.text).1));
+    let stalls = slow.filter(|(_, text)| has_any(text, SLOW_SYNC)).zip(1..).last();
+    let is_election = |line: &&Line| {
+        line.text.contains("raft.node: ")
+            && has_any(&line.text, &["elected leader", "changed leader"])
+    };
     LogFacts {
         is_read: true,
+        stalls: stalls.map(|((at, text), count)| Stalls {
+            count,
+            text,
+            seconds: now - at.as_second(),
+        }),
+        elections: start.iter().filter(is_recent).filter(is_election).map(|_| 1).sum(),
         exit,
         is_exit_current,
         oom_kill: oom_kill.map(|line| format!("at {:.0}: `{}`", line.at, redact(&line.text))),

@@ -83,22 +83,23 @@ pub(crate) fn identify(path: &Path) -> Option<(u64, u64)> {
     fs::metadata(path).ok().map(|it| (it.dev(), it.ino()))
 }
 
-/// Abandons `work` after [`LIMIT`].
+/// Abandons `work` after the limit.
 pub(crate) fn with_limit<T: Send + 'static>(
+    limit: Duration,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Option<T> {
     let (sender, result) = mpsc::channel();
     thread::spawn(move || sender.send(work()));
-    result.recv_timeout(LIMIT).ok()
+    result.recv_timeout(limit).ok()
 }
 
 /// The output of a tool, unless it is empty or late.
-pub(crate) fn run_tool(program: &str, arguments: &[&str]) -> Option<String> {
+pub(crate) fn run_tool(program: &str, arguments: &[&str], limit: Duration) -> Option<String> {
     let mut command = Command::new(program);
     command.args(arguments).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null());
     let mut child = command.spawn().ok()?;
     let stdout = child.stdout.take()?;
-    let output = with_limit(move || io::read_to_string(stdout));
+    let output = with_limit(limit, move || io::read_to_string(stdout));
     let _ = (child.kill(), child.wait());
     output?.ok().filter(|text| !text.is_empty())
 }

@@ -16,7 +16,7 @@ use serde_json::Value;
 use std::{path::PathBuf, time::Duration};
 use tokio::{
     task::spawn_blocking,
-    time::{Instant, timeout_at},
+    time::{Instant, timeout, timeout_at},
 };
 use units::Revision;
 use userfile::Secret;
@@ -136,10 +136,11 @@ async fn examine_own_member(
     let endpoint = local.client_urls.iter().find_map(|url| url.parse::<Endpoint>().ok());
     let query = async {
         match (&connector, endpoint?) {
-            (Ok(connector), endpoint) => Watch { connector, deadline, on_waiting: &|_| {} }
-                .run(&[endpoint], None)
-                .await
-                .pop(),
+            (Ok(connector), endpoint) => {
+                let watch =
+                    Watch { connector, deadline, on_waiting: &|_| {}, waits_for_start: true };
+                watch.run(&[endpoint], None).await.pop()
+            }
             (Err(why), endpoint) => Some(live::LiveFacts::unusable(&endpoint, why)),
         }
     };
@@ -163,11 +164,18 @@ pub(crate) async fn read_host_facts(
     let mut with_certificates = member.clone();
     with_certificates.unchecked.clear();
     let mut with_log = with_certificates.clone();
+    let read_files = |member: &mut MemberFacts| {
+        files::read(member);
+        data::read(member);
+        address::read(member);
+    };
+    let limit = deadline.saturating_duration_since(Instant::now()).max(process::LIMIT);
+    let read_log = move |member: &mut MemberFacts| logs::read(member, limit);
     let (certificates, files, log) = tokio::join!(
         timeout_at(deadline, certificates::read(&mut with_certificates, connector)),
-        timeout_at(deadline, in_thread(member, &[files::read, data::read, address::read])),
+        timeout_at(deadline, in_thread(member, read_files)),
         // One tool that hangs must not cost the whole log.
-        timeout_at(deadline + process::LIMIT, in_thread(&mut with_log, &[logs::read])),
+        timeout(limit + process::LIMIT, in_thread(&mut with_log, read_log)),
     );
     member.log = with_log.log;
     member.unchecked.append(&mut with_log.unchecked);
@@ -176,11 +184,11 @@ pub(crate) async fn read_host_facts(
         Err(_) => member.unchecked.push("its files: the disk did not respond in time".to_owned()),
         Ok(()) if member.state().is_some() => {}
         Ok(()) if member.files.is_in_use => {
-            if timeout_at(deadline, in_thread(member, &[data::verify])).await.is_err() {
+            if timeout_at(deadline, in_thread(member, data::verify)).await.is_err() {
                 member.unchecked.push("the integrity of its data: stop etcd first".to_owned());
             }
         }
-        Ok(()) => in_thread(member, &[data::verify]).await,
+        Ok(()) => in_thread(member, data::verify).await,
     }
     member.certificates = with_certificates.certificates;
     member.unchecked.append(&mut with_certificates.unchecked);
@@ -190,15 +198,16 @@ pub(crate) async fn read_host_facts(
 }
 
 /// Reads files in a thread, because a failing disk blocks without a timeout.
-pub(crate) async fn in_thread(member: &mut MemberFacts, reads: &'static [fn(&mut MemberFacts)]) {
+pub(crate) async fn in_thread(
+    member: &mut MemberFacts,
+    read: impl FnOnce(&mut MemberFacts) + Send + 'static,
+) {
     if member.local.is_none() {
         return;
     }
     let mut copy = member.clone();
     let read = move || {
-        for read in reads {
-            read(&mut copy);
-        }
+        read(&mut copy);
         copy
     };
     match spawn_blocking(read).await {

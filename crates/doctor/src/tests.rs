@@ -12,7 +12,7 @@ use units::Revision;
 
 pub(crate) const REPLACE_M3: &str = "lifeboat recover replace c.yaml m3";
 pub(crate) const REBUILD_FROM_M1: &str = "lifeboat recover run c.yaml --from-member m1";
-pub(crate) const PLAN_FROM_M3: &str = "lifeboat recover plan c.yaml --from-member m3";
+pub(crate) const REBUILD_FROM_M3: &str = "lifeboat recover run c.yaml --from-member m3";
 
 pub(crate) fn listed(number: u64) -> ListedMember {
     ListedMember {

@@ -72,5 +72,5 @@ pub use lost::{check_end_after_fork, check_newest_records};
 pub use raft_log::RaftLog;
 pub use request::request_id;
 pub use salvage::{Doubt, KeyVerdict, MemberList, Salvage, SalvageReport, Salvaged, Unrelated};
-pub use v2::{V2_KEYS_ROOT, V2Write};
+pub use v2::{V2_KEYS_ROOT, V2Write, is_v2_client_request};
 pub use witnesses::Witnesses;

@@ -170,6 +170,12 @@ impl EtcdConfig {
         known.map_or(SettingOrigin::Default, |(_, origin)| origin.clone())
     }
 
+    /// The names of the settings that are flags on its command line.
+    pub fn flags(&self) -> impl Iterator<Item = &str> {
+        let all = self.known.iter().chain(&self.unknown);
+        all.filter(|(_, (_, origin))| matches!(origin, SettingOrigin::Flag(_))).map(|it| &**it.0)
+    }
+
     /// The path of etcd's own config file, as etcd has it, if the settings come from one.
     pub fn file(&self) -> Option<&str> {
         self.known.values().find_map(|(_, origin)| match origin {

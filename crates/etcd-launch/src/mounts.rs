@@ -57,6 +57,12 @@ impl MountTable {
         inside.max_by_key(|(depth, _)| *depth)?.1
     }
 
+    /// Whether the path is in any mount. A container's other files are deleted with it.
+    pub fn contains(&self, path: &Path) -> bool {
+        let path = normalize_path(path);
+        self.0.iter().any(|(inside, _)| path.starts_with(inside))
+    }
+
     /// Reads the table of a running process from its `/proc/PID/mountinfo` and the host's own.
     pub fn from_mountinfo(theirs: &str, ours: &str) -> Self {
         let ours = parse_mountinfo(ours);

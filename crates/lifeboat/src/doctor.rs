@@ -140,6 +140,7 @@ impl DoctorArgs {
         if self.cluster.is_some() && matches!(doctor.scope, Scope::ThisHost { .. }) {
             doctor.use_configured_endpoints()?;
         }
+        doctor.use_configured_login();
         let outcome = context.block_on(doctor.run())?;
         if context.format == Format::Json {
             output::print_result(&output::to_json_line(&outcome))?;
@@ -193,7 +194,11 @@ impl DoctorArgs {
 impl Doctor<'_> {
     async fn run(&mut self) -> Result<Outcome, Failure> {
         let (examination, diagnosis) = match self.examine().await {
-            Err(ExamineError::NoEtcd) if self.use_configured_endpoints()? => self.examine().await?,
+            Err(ExamineError::NoEtcd | ExamineError::OtherDatastore { .. })
+                if self.use_configured_endpoints()? =>
+            {
+                self.examine().await?
+            }
             examined => examined?,
         };
         let fix = async {
@@ -212,6 +217,18 @@ impl Doctor<'_> {
         examination.close().await;
         self.print(&format!("\n{}", render::render(&diagnosis)))?;
         Ok(Outcome { diagnosis, fix })
+    }
+
+    /// Logs in as the config file's user, unless one was passed. If its password is unreadable, the
+    /// diagnosis asks for a user.
+    fn use_configured_login(&mut self) {
+        let cluster = self.backups.iter().flatten().find_map(Backups::settings);
+        if let Scope::ThisHost { options, .. } | Scope::Endpoints { options, .. } = &mut self.scope
+            && options.credentials.is_none()
+            && let Some(Ok((configured, _))) = cluster.map(settings::connect_options)
+        {
+            options.credentials = configured.credentials;
+        }
     }
 
     /// Examines the cluster of the config file, if there is one.
@@ -236,7 +253,8 @@ impl Doctor<'_> {
             let read = tokio::time::timeout(self.invocation.patience, backups.read_status()).await;
             let report = read.map_err(|_| "the repository did not respond in time")?;
             let report = report.map_err(|failure| describe(&failure))?;
-            Ok(BackupFacts { report, command: backups.status_command() })
+            let (command, backup_command) = (backups.command("status"), backups.backup_command());
+            Ok(BackupFacts { report, command, backup_command })
         };
         let (examination, status) =
             tokio::join!(Examination::run(&self.scope, &self.invocation, &on_waiting), status);

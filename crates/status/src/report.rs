@@ -55,6 +55,9 @@ pub struct ClusterStatus {
     /// The peer URLs in the latest backup that lists several members.
     #[serde(skip)]
     pub peer_urls: Vec<String>,
+    /// The number of members in the latest backup.
+    #[serde(skip)]
+    pub backed_up_members: usize,
 }
 
 /// A cluster that was not judged.
@@ -280,6 +283,7 @@ impl ClusterStatus {
             notes: Vec::new(),
             fallen: None,
             peer_urls: Vec::new(),
+            backed_up_members: 0,
         }
     }
 }

@@ -4,7 +4,7 @@ use crate::{
         FaultKind::{Denied, Hangs, Kine, Proxy, Refused, Silent, Stalled, Tls},
         ListedMember,
     },
-    tests::{PLAN_FROM_M3, REBUILD_FROM_M1, REPLACE_M3, listed},
+    tests::{REBUILD_FROM_M1, REBUILD_FROM_M3, REPLACE_M3, listed},
 };
 use advice::FailureKind::{ClusterUnreachable, Damaged, Failed};
 use etcd_schema::{ClusterId, MemberId};
@@ -130,14 +130,15 @@ fn a_member_that_never_started_is_removed_if_there_is_quorum() {
 }
 
 #[test]
-fn a_member_of_another_cluster_is_not_replaced_if_it_has_the_higher_revision() {
-    for (revision, command) in [(1, REPLACE_M3), (100, REPLACE_M3), (101, PLAN_FROM_M3)] {
+fn a_member_of_another_cluster_may_be_kept_if_it_has_the_higher_revision() {
+    let either = &[REPLACE_M3, REBUILD_FROM_M3][..];
+    for (revision, commands) in [(1, &[REPLACE_M3][..]), (100, &[REPLACE_M3]), (101, either)] {
         let mut seen = Observations::healthy(3);
         let state = seen.states_mut().last().unwrap();
         state.cluster_id = ClusterId(2);
         state.revision = Revision(revision);
         state.members = vec![listed(3)];
-        seen.assert_findings("other_cluster m3", &[command]);
+        seen.assert_findings("other_cluster m3", commands);
     }
 }
 
@@ -183,4 +184,55 @@ fn a_full_database_is_defragmented_only_while_all_members_serve() {
     seen.assert_findings("database_full, member_down m3", &["lifeboat doctor --fix"])
         .assert_mentions(&["all members must serve"]);
     assert!(!seen.can_defragment());
+}
+
+#[test]
+fn members_with_equal_ids_are_separate_clusters_if_they_list_only_themselves() {
+    let mut seen = Observations::healthy(3);
+    for (state, number) in seen.states_mut().zip(1..) {
+        (state.id, state.revision) = (MemberId(1), Revision(100 + number as i64));
+        state.members = vec![ListedMember { id: MemberId(1), ..listed(number) }];
+    }
+    seen.assert_findings("other_cluster", &[REBUILD_FROM_M3]);
+    seen.cluster_file = None;
+    let rebuild = "lifeboat recover run --from-member m3 --discover m1.test,m2.test,m3.test";
+    seen.assert_findings("other_cluster", &[rebuild]);
+}
+
+#[test]
+fn a_forced_member_with_its_own_leader_is_in_another_cluster() {
+    let mut seen = Observations::healthy(3);
+    let state = seen.states_mut().last().unwrap();
+    (state.leader, state.members) = (Some(MemberId(3)), vec![listed(3)]);
+    seen.assert_findings("other_cluster m3", &[REPLACE_M3]);
+}
+
+#[test]
+fn only_a_cluster_with_under_half_of_its_initial_members_is_a_warning() {
+    for (size, initial, findings) in [(1, 3, "members_disagree"), (1, 2, ""), (3, 4, "")] {
+        let mut seen = Observations::healthy(size);
+        let pairs = (1..=initial).map(listed).map(|it| (it.name, it.peer_urls[0].clone()));
+        seen.members[0].local.as_mut().unwrap().initial_cluster = pairs.collect();
+        assert!(seen.assert_findings(findings, &[]).healthy);
+    }
+}
+
+#[test]
+fn an_unseen_member_that_cannot_have_quorum_is_omitted_from_a_rebuild() {
+    let mut seen = Observations { cluster_file: None, ..Observations::healthy(2) };
+    seen.fail(0, Stalled);
+    seen.fail(1, Silent);
+    seen.members[1].local = None;
+    let rebuild = "lifeboat recover run --from-member newest --discover m1.test";
+    seen.assert_findings("no_quorum, member_down m2", &[rebuild]);
+    seen.fail(1, Hangs);
+    seen.assert_findings("no_quorum, member_down m2", &[]);
+}
+
+#[test]
+fn a_second_lost_member_is_removed_before_a_replacement() {
+    let mut seen = Observations::healthy(5);
+    [2, 4].into_iter().for_each(|index| seen.fail(index, Refused));
+    let remove = format!("etcdctl --endpoints m1 member remove {}", MemberId(5));
+    seen.assert_findings("member_down m3, member_down m5", &[&remove, REPLACE_M3]);
 }

@@ -49,7 +49,7 @@ pub(super) fn diagnose(seen: &Observations, findings: &mut Vec<Finding>) {
                 "the member itself serves, so this is not its current data; leave the member as it is",
             )]),
             Fault::DataLost(finding) if is_quorum_lost => {
-                finding.cure([rebuild_from_member(seen, "as no quorum of members has its data")])
+                finding.cure(rebuild_from_member(seen, "as no quorum of members has its data"))
             }
             Fault::DataLost(finding) => {
                 let alone = "if it is the only member, restore a backup instead (docs/runbook.md)";
@@ -191,17 +191,7 @@ fn check_cluster(seen: &Observations, member: &MemberFacts) -> Option<Fault> {
     if revision(member) <= others.filter_map(revision).max() {
         return Some(Fault::DataLost(finding));
     }
-    // The majority may be the part that started empty.
-    Some(prefer_its_data(seen, member, finding))
-}
-
-fn prefer_its_data(seen: &Observations, member: &MemberFacts, finding: Finding) -> Fault {
-    let name = member.etcd_name();
-    let text = format!(
-        "{name} has the higher revision, so the others may have lost their data; if so, rebuild the cluster from it, and otherwise replace it"
-    );
-    let plan = seen.recover_command("plan", &format!("--from-member {}", quote(name)));
-    Fault::Curable(finding.cure([Step::run(text, plan)]))
+    Some(Fault::Curable(finding.cure(seen.choose_data(member))))
 }
 
 fn check_removal(seen: &Observations, member: &MemberFacts) -> Option<Fault> {
@@ -224,7 +214,7 @@ fn check_removal(seen: &Observations, member: &MemberFacts) -> Option<Fault> {
     let serving = seen.serving().filter(|(_, state)| state.cluster_id == wal.cluster);
     let revisions = member.data.store().zip(serving.map(|(_, state)| state.revision).max());
     if revisions.is_some_and(|(store, served)| store.revision > served) {
-        return Some(prefer_its_data(seen, member, finding));
+        return Some(Fault::Curable(finding.cure(seen.choose_data(member))));
     }
     let step = Step::manual("if that was intended, disable its etcd; otherwise continue");
     Some(Fault::DataLost(finding.cure([step])))

@@ -2,7 +2,7 @@ use super::{Contents, Damage, DamageKind, DataFacts};
 use crate::{
     facts::Observations,
     live::FaultKind::{Refused, Stalled},
-    tests::{PLAN_FROM_M3, REBUILD_FROM_M1, REPLACE_M3, listed},
+    tests::{REBUILD_FROM_M1, REBUILD_FROM_M3, REPLACE_M3, listed},
 };
 use data_dir::{Outline, StoreOutline, V2Outline, WalOutline};
 use etcd_schema::{ClusterId, Member, MemberId};
@@ -86,22 +86,23 @@ fn a_member_counts_as_removed_only_by_a_current_member_list() {
 }
 
 #[test]
-fn a_removed_member_is_not_replaced_if_it_has_writes_that_the_cluster_lacks() {
+fn a_removed_member_may_be_kept_if_it_has_writes_that_the_cluster_lacks() {
     let mut seen = with_data(3, |_, store, _| store.revision = Revision(101));
     seen.fail(2, Refused);
     seen.states_mut().for_each(|state| state.members.truncate(2));
-    seen.assert_findings("member_removed m3", &[PLAN_FROM_M3]);
+    seen.assert_findings("member_removed m3", &[REPLACE_M3, REBUILD_FROM_M3]);
 }
 
 #[test]
-fn data_of_another_cluster_is_not_replaced_if_it_has_the_higher_revision() {
-    for (revision, command) in [(1, REPLACE_M3), (100, REPLACE_M3), (101, PLAN_FROM_M3)] {
+fn data_of_another_cluster_may_be_kept_if_it_has_the_higher_revision() {
+    let either = &[REPLACE_M3, REBUILD_FROM_M3][..];
+    for (revision, commands) in [(1, &[REPLACE_M3][..]), (100, &[REPLACE_M3]), (101, either)] {
         let mut seen = with_data(3, |wal, store, _| {
             wal.cluster = ClusterId(2);
             store.revision = Revision(revision);
         });
         seen.fail(2, Refused);
-        seen.assert_findings("other_cluster m3", &[command]);
+        seen.assert_findings("other_cluster m3", commands);
     }
 }
 
@@ -131,11 +132,11 @@ fn damage_gets_the_cure_that_loses_the_least() {
 #[test]
 fn data_is_compared_with_the_binary_that_would_start() {
     let (too_new, has_v2, down) = ("data_too_new m3", "v2_data m3", "member_down m3");
-    for (binary, [cluster, storage], (snapshot_keys, wal_writes), findings, words) in [
+    for (binary, [cluster, storage], (snapshot_keys, wal_requests), findings, words) in [
         ("3.5.16", ["3.7.0", "3.7.0"], (0, 0), too_new, "invalid downgrade"),
         ("3.6", ["3.6.0", "3.7.0"], (0, 0), too_new, "is not supported"),
         ("3.5", ["3.5.0", "3.7.0"], (0, 0), down, "is down"),
-        ("3.5", ["3.5.0", "3.5.0"], (1, 1), down, "is down"),
+        ("3.5", ["3.5.0", "3.5.0"], (1, 1), "member_down m3, upgrade_blocked m3", "is down"),
         ("3.6", ["3.5.0", "3.5.0"], (0, 1), has_v2, "disallowed v2 WAL"),
         ("3.6", ["3.5.0", "3.5.0"], (1, 0), has_v2, "custom content in v2store"),
         ("3.7", ["3.5.0", "3.5.0"], (0, 1), has_v2, "legacy v2 request"),
@@ -144,7 +145,7 @@ fn data_is_compared_with_the_binary_that_would_start() {
         let mut seen = with_data(3, |_, store, v2| {
             store.cluster_version = Some(cluster.into());
             store.storage_version = Some(storage.into());
-            *v2 = V2Outline { snapshot_keys, wal_writes, example: None };
+            *v2 = V2Outline { snapshot_keys, wal_requests, example: None };
         });
         seen.fail(2, Refused);
         seen.members[2].local.as_mut().unwrap().version = Some(binary.into());
@@ -174,4 +175,29 @@ fn v2_keys_and_a_wrong_member_list_block_the_upgrade_to_3_6() {
         seen.assert_findings("", &[]);
     }
     with_data(2, |_, _, _| {}).assert_findings("", &[]);
+}
+
+#[test]
+fn v2_requests_and_removed_flags_block_the_next_upgrade() {
+    for (version, wal_requests, flag, findings) in [
+        ("3.5.16", 1, "name", "upgrade_blocked m1"),
+        ("3.4.23", 1, "name", ""),
+        ("3.5.16", 0, "enable-v2", "upgrade_blocked m1"),
+        ("3.5.16", 0, "experimental-initial-corrupt-check", ""),
+        ("3.6.0", 0, "experimental-initial-corrupt-check", "upgrade_blocked m1"),
+        ("3.6.0", 0, "discovery-srv", ""),
+    ] {
+        let mut seen = with_data(1, |_, _, v2| v2.wal_requests = wal_requests);
+        seen.states_mut().for_each(|state| state.version = version.into());
+        seen.members[0].local.as_mut().unwrap().flags = vec![flag.into()];
+        seen.assert_findings(findings, &[]);
+    }
+}
+
+#[test]
+fn a_learner_has_no_former_members() {
+    let mut seen = with_data(2, |_, _, _| {});
+    let learner = seen.states_mut().last().unwrap();
+    (learner.is_learner, learner.members) = (true, Vec::new());
+    seen.assert_findings("", &[]);
 }

@@ -2,17 +2,15 @@
 
 use super::{directory, locate};
 use crate::{
-    diagnosis::is_explained,
     facts::{MemberFacts, Observations},
     finding::{Cause, Finding, Step},
-    live::MemberState,
 };
 use data_dir::V2Outline;
 use etcd_schema::EtcdRelease;
 use hosts::quote;
 
 /// The minor number of a version such as `3.5.16` or `v3.5`.
-fn parse_minor(version: &str) -> Option<u32> {
+pub(super) fn parse_minor(version: &str) -> Option<u32> {
     let (major, minor) = EtcdRelease::series_of(version)?;
     (major == 3).then_some(minor)
 }
@@ -45,7 +43,7 @@ pub(super) fn check_binary(seen: &Observations, member: &MemberFacts) -> Option<
             format!("run etcd 3.{data} on this data; that changes nothing"),
             "with all its keys",
         )
-    } else if binary >= 6 && v2.wal_writes > 0 || binary == 6 && v2.snapshot_keys > 0 {
+    } else if binary >= 6 && v2.wal_requests > 0 || binary == 6 && v2.snapshot_keys > 0 {
         // etcd 3.7 ignores the keys in a raft snapshot.
         let error = match (binary, v2.snapshot_keys) {
             (6, 0) => "detected disallowed v2 WAL",
@@ -60,8 +58,8 @@ pub(super) fn check_binary(seen: &Observations, member: &MemberFacts) -> Option<
             )
             .evidence(describe_v2(v2)),
             error.to_owned(),
-            format!("to keep the v2 keys, run etcd 3.{data} again, then `lifeboat doctor`"),
-            "without its v2 keys",
+            format!("run etcd 3.{data} again; `lifeboat doctor` then prints the steps to upgrade"),
+            if v2.example.is_some() { "without its v2 keys" } else { "with all its keys" },
         )
     } else {
         return None;
@@ -75,7 +73,7 @@ pub(super) fn check_binary(seen: &Observations, member: &MemberFacts) -> Option<
     let is_downgraded = data > binary
         && seen.serving().any(|(_, state)| parse_minor(&state.version) <= Some(binary));
     let replace = seen.replace_member(member).into_iter().filter(|_| is_downgraded);
-    Some(finding.cure(replace.map(|step| Step { text: format!("or {}", step.text), ..step })))
+    Some(finding.cure(replace.map(|step| step.prefixed("or "))))
 }
 
 /// Restores the data for another version. Several members must all be restored from one source.
@@ -105,68 +103,21 @@ fn convert(seen: &Observations, member: &MemberFacts, minor: u32, loss: &str) ->
         path(&kept),
         path(&new),
     );
-    let stop = member.stop();
     vec![
-        Step { text: format!("or, to run 3.{minor}, {}", stop.text), ..stop },
+        member.stop().prefixed(&format!("or, to run 3.{minor}, ")),
         Step::run(format!("restore the data for 3.{minor}, {loss}"), restore).on(member),
         Step::run("put it in place, and keep the old data", swap).on(member),
         member.start(),
     ]
 }
 
-fn describe_v2(v2: &V2Outline) -> Option<String> {
-    let V2Outline { snapshot_keys, wal_writes, example } = v2;
-    Some(format!(
-        "v2 keys in the raft snapshot: {snapshot_keys}; v2 writes in the WAL: {wal_writes}; for example {}",
-        example.as_ref()?
-    ))
-}
-
-/// Warns of what etcd 3.4 and 3.5 run with, and 3.6 does not.
-pub(super) fn warn_of_upgrades(seen: &Observations, findings: &mut Vec<Finding>) {
-    for member in &seen.members {
-        let Some(outline) = member.data.outline() else { continue };
-        let is_old = |state: &&MemberState| parse_minor(&state.version).is_some_and(|it| it < 6);
-        let old = member.state().filter(is_old);
-        if member.state().is_some() && old.is_none() || is_explained(findings, member) {
-            continue;
-        }
-        let rows = old.filter(|_| member.is_serving()).map(|state| compare_rows(member, state));
-        let (rows, v2) = (rows.unwrap_or_default(), describe_v2(&outline.v2));
-        let rows_cure = (!rows.is_empty()).then(|| {
-            Step::manual("before the upgrade, run etcd 3.5.30 or a later 3.5, which corrects the member list")
-        });
-        let v2_cure = v2.is_some().then(|| {
-            Step::manual("before the upgrade, copy the v2 keys that you need to v3 and delete them all (ETCDCTL_API=2 etcdctl rm); then restart each member once with --snapshot-count=1, and write a v3 key")
-        });
-        if rows_cure.is_some() || v2_cure.is_some() {
-            findings.push(
-                Finding::about(member, Cause::UpgradeBlocked, "is not ready for etcd 3.6")
-                    .evidence(rows.into_iter().chain(v2))
-                    .cure(rows_cure.into_iter().chain(v2_cure)),
-            );
-        }
+pub(super) fn describe_v2(v2: &V2Outline) -> Option<String> {
+    let V2Outline { snapshot_keys, wal_requests, example } = v2;
+    let counts = format!(
+        "v2 keys in the raft snapshot: {snapshot_keys}; v2 requests in the WAL: {wal_requests}"
+    );
+    match example {
+        Some(key) => Some(format!("{counts}; for example {key}")),
+        None => (*wal_requests > 0).then(|| format!("{counts}, such as health checks")),
     }
-}
-
-/// Compares the database's member list, which 3.6 goes by, with the one that the member uses.
-fn compare_rows(member: &MemberFacts, state: &MemberState) -> Vec<String> {
-    let Some((wal, store)) = member.data.wal().zip(member.data.store()) else { return Vec::new() };
-    // The files were read later, and the membership may have changed in between.
-    if wal.member != state.id || wal.last_membership_change > state.applied_index {
-        return Vec::new();
-    }
-    let rows = &store.member_rows;
-    let stale = rows.iter().filter(|row| state.members.iter().all(|listed| listed.id != row.id));
-    let stale =
-        stale.map(|row| format!("its database lists the former member {} ({})", row.name, row.id));
-    let wrong = state.members.iter().filter_map(|listed| {
-        let problem = match rows.iter().find(|row| row.id == listed.id) {
-            None => "lacks the member",
-            Some(row) if row.is_learner && !listed.is_learner => "still has as a learner the voter",
-            Some(_) => return None,
-        };
-        Some(format!("its database {problem} {} ({})", listed.name, listed.id))
-    });
-    stale.chain(wrong).collect()
 }

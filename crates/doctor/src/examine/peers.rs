@@ -1,23 +1,62 @@
 //! Finds the other members of a local member's cluster without its help.
 
+use super::{add_response, listens_on};
 use crate::{
     facts::MemberFacts,
-    live::{ListedMember, address},
+    live::{ListedMember, LiveFacts, Watch, address},
 };
+use etcd_live::Endpoint;
 
 /// The other members, as its data records them, or else its `--initial-cluster`.
 pub(super) fn list(member: &MemberFacts) -> Vec<ListedMember> {
-    let Some(local) = &member.local else { return Vec::new() };
     let mut peers = member.data.recorded_members().to_vec();
     if peers.is_empty() {
-        peers.extend(local.initial_cluster.iter().map(|(name, url)| ListedMember {
-            name: name.clone(),
-            peer_urls: vec![url.clone()],
-            ..ListedMember::default()
-        }));
+        peers = list_initial(member);
     }
     peers.retain(|it| it.name != member.name);
     peers
+}
+
+fn list_initial(member: &MemberFacts) -> Vec<ListedMember> {
+    let pairs = member.local.iter().flat_map(|local| &local.initial_cluster);
+    let entry = |(name, url): &(String, String)| ListedMember {
+        name: name.clone(),
+        peer_urls: vec![url.clone()],
+        ..ListedMember::default()
+    };
+    pairs.map(entry).collect()
+}
+
+/// Queries the servers that the first member's host names, but its cluster does not list, and adds
+/// those that are meant to be in that cluster. Returns the API server's endpoints that are down.
+pub(super) async fn query_unlisted(
+    watch: &Watch<'_>,
+    members: &mut Vec<MemberFacts>,
+    listed: &[ListedMember],
+) -> Vec<String> {
+    let Some(member) = members.first().filter(|it| it.is_serving()) else { return Vec::new() };
+    let Some((local, state)) = member.local.as_ref().zip(member.state()) else { return Vec::new() };
+    // In a larger cluster, --initial-cluster often names members that were replaced long ago.
+    let initial = list_initial(member).into_iter().filter(|_| state.members.len() == 1);
+    let initial: Vec<_> = initial.filter_map(|peer| guess_client_url(member, &peer)).collect();
+    let (known, unknown): (Vec<Endpoint>, Vec<_>) =
+        local.api_server_urls.iter().filter_map(|url| url.parse().ok()).partition(|endpoint| {
+            listens_on(local, endpoint)
+                || listed.iter().any(|it| it.has_client_url(&endpoint.to_string()))
+        });
+    let mut responses = watch.run(&unknown, Some(&initial)).await;
+    let stray = responses.iter().filter(|it| !it.is_discovered && it.state.is_none());
+    let stray = stray.filter(|it| it.has_failed()).map(|it| it.endpoint.clone()).collect();
+    // The address of a former member, or an API server that has its own etcd, means nothing.
+    let is_expected = |live: &LiveFacts| {
+        !live.is_discovered && !known.is_empty()
+            || initial.iter().any(|peer| Some(&*peer.name) == live.name())
+    };
+    responses.retain(|live| live.state.is_some() && is_expected(live));
+    for live in responses {
+        add_response(members, LiveFacts { is_discovered: true, ..live }, listed);
+    }
+    stray
 }
 
 /// Gives a peer without a client URL the member's own scheme and port, on the peer's host.

@@ -7,7 +7,7 @@ use super::{Layout, list};
 use crate::{
     facts::{MemberFacts, Observations},
     finding::{Cause, Finding, Step},
-    process::run_tool,
+    process::{LIMIT, run_tool},
 };
 use rustix::fs::{
     AtFlags, CWD, FileType, Mode, OFlags, fstat, getxattr, openat, readlinkat, statat,
@@ -125,10 +125,13 @@ pub(super) fn read(
 /// The user's ID and groups, the primary group first.
 fn look_up(owner: &str) -> Option<(u32, Vec<u32>)> {
     let (user, group) = owner.split_once(':').unwrap_or((owner, ""));
-    let uid =
-        user.parse().ok().or_else(|| run_tool("id", &["-u", "--", user])?.trim().parse().ok())?;
-    let by_name = || run_tool("getent", &["group", "--", group])?.split(':').nth(2)?.parse().ok();
-    let others = run_tool("id", &["-G", "--", user]).unwrap_or_default();
+    let uid = user
+        .parse()
+        .ok()
+        .or_else(|| run_tool("id", &["-u", "--", user], LIMIT)?.trim().parse().ok())?;
+    let by_name =
+        || run_tool("getent", &["group", "--", group], LIMIT)?.split(':').nth(2)?.parse().ok();
+    let others = run_tool("id", &["-G", "--", user], LIMIT).unwrap_or_default();
     let others = others.split_whitespace().filter_map(|id| id.parse().ok());
     let groups: Vec<_> = group.parse().ok().or_else(by_name).into_iter().chain(others).collect();
     (!groups.is_empty()).then_some((uid, groups))

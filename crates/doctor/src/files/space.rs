@@ -7,7 +7,7 @@ use crate::{
     live::LiveFacts,
 };
 use hosts::quote;
-use rustix::fs::{StatVfsMountFlags, statvfs};
+use rustix::fs::{FsWord, StatVfsMountFlags, statfs, statvfs};
 use serde::{Deserialize, Serialize};
 use std::{
     fs,
@@ -23,6 +23,8 @@ const SEGMENT_BYTES: u64 = 64_000_000;
 const RESERVE_BYTES: u64 = 4 * SEGMENT_BYTES;
 const INODES_MIN: u64 = 4;
 const RESERVE_INODES: u64 = 100;
+/// The magic numbers of tmpfs and ramfs.
+const MEMORY: [FsWord; 2] = [0x0102_1994, 0x8584_58f6];
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Disk {
@@ -31,6 +33,8 @@ pub(super) struct Disk {
     /// Absent if the file system has no fixed number.
     free_inodes: Option<u64>,
     is_read_only: bool,
+    /// Whether it is tmpfs or ramfs.
+    is_in_memory: bool,
     database_bytes: u64,
     /// Files that etcd never reads again, with their sizes.
     leftovers: Vec<(PathBuf, u64)>,
@@ -58,6 +62,7 @@ pub(super) fn read(layout: &Layout, user: Option<&str>, is_in_use: bool) -> Vec<
                 },
                 free_inodes: (stats.f_files > 0).then_some(stats.f_favail),
                 is_read_only: stats.f_flag.contains(StatVfsMountFlags::RDONLY),
+                is_in_memory: statfs(directory).is_ok_and(|it| MEMORY.contains(&it.f_type)),
                 ..Disk::default()
             };
             disks.push((found.dev(), disk));
@@ -99,6 +104,10 @@ fn is_leftover(name: &str, names: &[String], is_in_use: bool) -> bool {
 }
 
 impl Disk {
+    pub(super) fn directory_in_memory(&self) -> Option<&Path> {
+        self.is_in_memory.then_some(&self.directory)
+    }
+
     pub(super) fn report(&self, member: &MemberFacts) -> Option<Finding> {
         let show = |path: &Path| quote(&path.to_string_lossy());
         let directory = show(&self.directory);

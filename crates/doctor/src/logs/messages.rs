@@ -98,7 +98,7 @@ pub(super) static EXITS: &[Message] = &[
     row(DataTooNew, "has data of a later etcd version", &["invalid downgrade", "cannot be downgraded", ".0\" is not supported"],
         "install the etcd version that it ran before"),
     row(V2Data, "has v2 data", &["custom content in v2store", "disallowed v2 WAL", "legacy v2 request"],
-        "install etcd 3.5 again, and delete the v2 keys before the upgrade"),
+        "install etcd 3.5 again; doctor then prints the steps that prepare the upgrade"),
     row(InvalidSettings, "has a flag that its version of etcd does not know", &["flag provided but not defined"],
         "remove or rename that flag in SETTINGS; `etcd --help` lists the flags of this version"),
     row(InvalidSettings, "has a setting both as a variable and as a flag", &["is shadowed by"],
@@ -162,12 +162,9 @@ pub(super) static PEER_WARNINGS: &[Message] = &[
         "check that etcd runs at that address, that its --listen-peer-urls include it, and that no firewall blocks the port"),
 ];
 
-/// Why a member that runs does not serve. etcd logs a sync that takes over a second.
-#[rustfmt::skip]
-pub(super) static STALLS: &[Message] = &[
-    row(DiskStalled, "waits for its disk", &["slow fdatasync", "sync duration of"],
-        "find what else uses that disk with `iostat -x` or `iotop`, check dmesg and any IOPS limit of the volume, or move etcd's data to a faster disk"),
-];
+/// etcd logs a sync that takes over a second.
+pub(super) const SLOW_SYNC: &[&str] = &["slow fdatasync", "sync duration of"];
+pub(crate) const DISK_CURE: &str = "find what else uses that disk with `iostat -x` or `iotop`, check dmesg and any IOPS limit of the volume, or move etcd's data to a faster disk";
 
 /// Warnings that matter even if all members serve, once they are sustained.
 #[rustfmt::skip]

@@ -1,9 +1,9 @@
 //! Turns exits and repeated warnings into findings, and quotes them as evidence.
 
 use super::{
-    Warning, has_any,
+    ONGOING_SECONDS, WARNING_SECONDS, Warning, has_any,
     messages::{
-        ABOUT_PEER, LASTING_WARNINGS, MEMORY_CURE, Message, PEER_WARNINGS, STALLS, SYMPTOMS,
+        ABOUT_PEER, DISK_CURE, LASTING_WARNINGS, MEMORY_CURE, Message, PEER_WARNINGS, SYMPTOMS,
     },
 };
 use crate::{
@@ -12,7 +12,7 @@ use crate::{
     finding::{Cause, Finding, Step},
     live::FaultKind,
 };
-use hosts::{quote, spec::Service};
+use hosts::quote;
 use std::path::Path;
 
 pub(crate) fn diagnose(seen: &Observations, findings: &mut Vec<Finding>) {
@@ -24,8 +24,10 @@ pub(crate) fn diagnose(seen: &Observations, findings: &mut Vec<Finding>) {
             let is_running = !log.has_exited() && member.fault() != Some(FaultKind::Refused);
             let reads_warnings = !has_cause && (is_running || log.exit_has(SYMPTOMS));
             let peers = report_peers(seen, member).filter(|_| reads_warnings);
-            let stall = || report_stall(member).filter(|_| is_running);
-            findings.extend(peers.or_else(stall).or_else(|| report_exit(seen, member)));
+            let stall = report_stall(seen, member).filter(|_| is_running);
+            // A stall also makes connections time out, and the order of causes reflects that.
+            let first = peers.into_iter().chain(stall).min_by_key(|finding| finding.cause);
+            findings.extend(first.or_else(|| report_exit(seen, member)));
         }
         if is_explained(findings, member) {
             continue;
@@ -50,22 +52,8 @@ pub(crate) fn diagnose(seen: &Observations, findings: &mut Vec<Finding>) {
 /// A finding with the cure of the table, if that has one.
 fn report(member: &MemberFacts, message: &Message) -> Finding {
     let cure =
-        (!message.cure.is_empty()).then(|| message.cure.replace("SETTINGS", &settings(member)));
+        (!message.cure.is_empty()).then(|| message.cure.replace("SETTINGS", &member.settings()));
     Finding::about(member, message.cause, message.predicate).cure(cure.map(Step::manual))
-}
-
-/// Where the member's settings are.
-fn settings(member: &MemberFacts) -> String {
-    let Some(local) = &member.local else { return "its settings".to_owned() };
-    let file = local.url_settings.values().find_map(|it| Some(it.place.split_once(" in ")?.1));
-    match (&local.service, file.filter(|file| file.starts_with('/'))) {
-        (Some(Service::StaticPod(manifest)), _) => format!("the manifest {}", manifest.display()),
-        (Some(Service::Systemd(unit)), file) => {
-            let file = file.unwrap_or("its config file");
-            format!("{file} or its unit (`systemctl cat {}`)", quote(unit))
-        }
-        _ => "its flags, variables or config file".to_owned(),
-    }
 }
 
 fn report_exit(seen: &Observations, member: &MemberFacts) -> Option<Finding> {
@@ -123,9 +111,8 @@ pub(crate) fn join_cluster(seen: &Observations, member: &MemberFacts) -> Vec<Ste
         steps.push(Step::run(text, add).on(server));
         pairs.extend(own_urls.iter().map(|url| format!("{}={url}", member.name)));
     }
-    let (place, pairs) = (settings(member), pairs.join(","));
-    let set =
-        format!("in {place}, set --initial-cluster={pairs} and --initial-cluster-state=existing");
+    let members = member.spell("initial-cluster", &pairs.join(","));
+    let set = format!("set {members}, and {}", member.spell("initial-cluster-state", "existing"));
     steps.extend([Step::manual(set), member.start()]);
     steps
 }
@@ -163,12 +150,15 @@ fn report_peers(seen: &Observations, member: &MemberFacts) -> Option<Finding> {
     }
 }
 
-fn report_stall(member: &MemberFacts) -> Option<Finding> {
-    let warnings = member.log.warnings.iter().filter(|it| it.is_ongoing && member.has_failed());
-    STALLS.iter().find_map(|message| {
-        let warning = warnings.clone().find(|it| has_any(&it.text, message.parts))?;
-        Some(report(member, message).evidence([describe(warning)]))
-    })
+/// A disk that has just stalled explains a member that hangs, unless another member is gone.
+fn report_stall(seen: &Observations, member: &MemberFacts) -> Option<Finding> {
+    let stalls = member.log.stalls.as_ref().filter(|it| it.count > 1 && member.has_failed())?;
+    let is_gone =
+        |it: &MemberFacts| matches!(it.fault(), Some(FaultKind::Refused | FaultKind::Silent));
+    let age_max = if seen.members.iter().any(is_gone) { ONGOING_SECONDS } else { WARNING_SECONDS };
+    let finding = Finding::about(member, Cause::DiskStalled, "waits for its disk");
+    (stalls.seconds <= age_max)
+        .then(|| finding.evidence([stalls.describe()]).cure([Step::manual(DISK_CURE)]))
 }
 
 fn describe(warning: &Warning) -> String {

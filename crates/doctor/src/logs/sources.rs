@@ -1,7 +1,11 @@
 //! Reads the end of a member's log from the journal, the kubelet's or Docker's files, and its own.
 
 use super::Line;
-use crate::{files::list, local::LocalMember, process::run_tool};
+use crate::{
+    files::list,
+    local::LocalMember,
+    process::{LIMIT, run_tool},
+};
 use etcd_launch::PodManifest;
 use hosts::spec::Service;
 use jiff::Timestamp;
@@ -10,24 +14,27 @@ use std::{
     fs::{self, File},
     io::{Read, Seek, SeekFrom},
     path::Path,
+    time::Duration,
 };
 
 const TAIL_BYTES: u64 = 256 << 10;
 
 /// Returns no line if there is no readable log.
-pub(super) fn read(local: &LocalMember) -> Vec<Line> {
+pub(super) fn read(local: &LocalMember, limit: Duration) -> Vec<Line> {
     let lines = match &local.service {
         Some(Service::Systemd(unit)) => {
             let fields = "--output-fields=MESSAGE,_SYSTEMD_INVOCATION_ID,INVOCATION_ID,UNIT,PRIORITY,PACKAGE";
             let unit = format!("--unit={unit}");
             let flags =
                 [unit.as_str(), fields, "--lines=1000", "--output=json", "--all", "--quiet"];
-            run_tool("journalctl", &flags).map(|output| parse_journal(&output))
+            run_tool("journalctl", &flags, limit).map(|output| parse_journal(&output))
         }
         Some(Service::StaticPod(manifest)) => {
             read_pod_log(manifest, Path::new("/var/log/pods")).map(add_container_exit)
         }
-        Some(Service::Command(it)) => it.start.strip_prefix("docker start ").and_then(read_docker),
+        Some(Service::Command(it)) => {
+            it.start.strip_prefix("docker start ").and_then(|name| read_docker(name, limit))
+        }
         None => None,
     };
     let Some(mut lines) = lines else { return Vec::new() };
@@ -110,8 +117,13 @@ fn read_container_log(path: &Path) -> Vec<Line> {
 
 fn add_container_exit(mut lines: Vec<Line>) -> Vec<Line> {
     let inspect = || {
-        let ids = run_tool("crictl", &["ps", "--quiet", "--state=exited", "--name=^etcd$"])?;
-        serde_json::from_str::<Value>(&run_tool("crictl", &["inspect", ids.lines().next()?])?).ok()
+        let ids = run_tool("crictl", &["ps", "--quiet", "--state=exited", "--name=^etcd$"], LIMIT)?;
+        serde_json::from_str::<Value>(&run_tool(
+            "crictl",
+            &["inspect", ids.lines().next()?],
+            LIMIT,
+        )?)
+        .ok()
     };
     let container = inspect().unwrap_or_default();
     let status = &container["status"];
@@ -124,8 +136,8 @@ fn add_container_exit(mut lines: Vec<Line>) -> Vec<Line> {
     lines
 }
 
-fn read_docker(name: &str) -> Option<Vec<Line>> {
-    let all: Value = serde_json::from_str(&run_tool("docker", &["inspect", name])?).ok()?;
+fn read_docker(name: &str, limit: Duration) -> Option<Vec<Line>> {
+    let all: Value = serde_json::from_str(&run_tool("docker", &["inspect", name], limit)?).ok()?;
     let state = &all[0]["State"];
     let mut lines = read_container_log(Path::new(all[0]["LogPath"].as_str()?));
     // One file has all starts.
@@ -147,8 +159,8 @@ fn describe_exit(code: &Value, reason: &str) -> String {
 /// The kernel's message, if it has killed an etcd since that time for lack of memory.
 pub(super) fn find_kernel_kill(since: Timestamp) -> Option<String> {
     let since = format!("--since=@{}", since.as_second());
-    let log = run_tool("journalctl", &["--dmesg", "--output=cat", "--quiet", &since])
-        .or_else(|| run_tool("dmesg", &["--notime", &since]))?;
+    let log = run_tool("journalctl", &["--dmesg", "--output=cat", "--quiet", &since], LIMIT)
+        .or_else(|| run_tool("dmesg", &["--notime", &since], LIMIT))?;
     log.lines().find(|it| it.contains("Killed process") && it.contains("(etcd)")).map(Into::into)
 }
 

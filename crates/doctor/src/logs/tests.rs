@@ -1,6 +1,7 @@
 use super::{
     Line, READY, analyse,
     entry::redact,
+    has_changed_since,
     sources::{parse_journal, read_pod_log},
 };
 use crate::{
@@ -129,7 +130,7 @@ fn recorded_starts_and_restarts_have_no_finding_of_their_own() {
 #[test]
 fn a_member_that_cannot_join_gets_its_initial_cluster() {
     let mut seen = with_log(&recorded(SERVERS[1], "count"), 1, Some(Refused));
-    seen.assert_findings("join_failed m3", &[]).assert_mentions(&[",m3=https://m3.test:2380 "]);
+    seen.assert_findings("join_failed m3", &[]).assert_mentions(&[",m3=https://m3.test:2380`"]);
     seen.states_mut().for_each(|state| state.members = vec![listed(1), listed(2)]);
     let add = "etcdctl --endpoints m1 member add m3 --peer-urls=https://m3.test:2380";
     seen.assert_findings("join_failed m3", &[add]);
@@ -174,14 +175,37 @@ fn a_member_that_serves_has_warnings_only_for_what_is_recent() {
 fn slow_syncs_explain_a_member_that_fails_and_are_no_reason_to_rebuild() {
     let text = r#"{"level":"warn","msg":"slow fdatasync","took":"4.005189013s"}"#;
     let lines = [0, 4, 8].map(|second| line(second, text));
-    with_log(&lines, 1, None).assert_findings("", &[]);
-    with_log(&lines, 60, Some(Hangs)).assert_findings("member_down m3", &[]);
+    with_log(&lines[..2], 1, None).assert_findings("", &[]);
+    with_log(&lines, 300, None).assert_findings("slow_disk m3", &[]);
+    with_log(&lines, 700, None).assert_findings("", &[]);
+    with_log(&lines, 60, Some(Hangs)).assert_findings("disk_stalled m3", &[]);
+    with_log(&lines, 300, Some(Hangs)).assert_findings("member_down m3, slow_disk m3", &[]);
     let mut seen = with_log(&lines, 1, Some(Hangs));
     seen.members[1].log = seen.members[2].log.clone();
     (0..2).for_each(|index| seen.fail(index, Hangs));
     let findings = "disk_stalled m2, disk_stalled m3, no_quorum, member_down m1";
     let diagnosis = seen.assert_findings(findings, &[]);
     assert!(diagnosis.findings.iter().flat_map(|it| &it.cure).all(|it| it.command.is_none()));
+}
+
+#[test]
+fn recent_elections_are_a_warning() {
+    let text = r#"{"level":"info","msg":"raft.node: 8e9e elected leader 91bc at term 7"}"#;
+    let lines: Vec<_> = (0..17).map(|number| line(number * 7, text)).collect();
+    with_log(&lines, 60, None).assert_findings("frequent_elections", &[]);
+    with_log(&lines[..5], 60, None).assert_findings("", &[]);
+    with_log(&lines, 700, None).assert_findings("", &[]);
+}
+
+#[test]
+fn a_database_that_was_written_before_the_log_file_has_not_changed() {
+    let root = tempfile::tempdir().unwrap();
+    let [database, log] = ["db", "0.log"].map(|name| root.path().join(name));
+    [&database, &log].into_iter().for_each(|file| fs::write(file, "x").unwrap());
+    let database = fs::metadata(database).unwrap();
+    assert!(has_changed_since(&database, &line(0, "panic")));
+    let in_file = Line { start: log.display().to_string(), ..line(0, "panic") };
+    assert!(!has_changed_since(&database, &in_file));
 }
 
 #[test]

@@ -92,6 +92,8 @@ pub struct HostEtcd {
     pub data_dir: Option<PathBuf>,
     /// The directory of its log, if that is not in the data directory.
     pub wal_dir: Option<PathBuf>,
+    /// Its data or WAL directory, as its container has it, if that is in no volume.
+    pub unmounted_dir: Option<PathBuf>,
     /// `USER:GROUP` of the service. It matters only where there are no data yet that have an owner.
     pub owner: Option<String>,
     /// `USER:GROUP` of its unit, with or without data, unless the unit only starts a container.
@@ -238,8 +240,11 @@ impl HostEtcd {
         let mut files: Vec<_> = tls_files.chain(config_file).filter_map(on_host).collect();
         files.extend(env_files.filter(|source| source.is_absolute()));
         let locate = |flag: &&str| Some(((*flag).to_owned(), on_host(config.get(flag)?)?));
+        let dirs = config.data_dir().into_iter().chain(config.wal_dir().map(str::to_owned));
+        let mut dirs = dirs.map(|dir| launch.working_dir.join(dir));
         Ok(Self {
             title: title.to_owned(),
+            unmounted_dir: dirs.find(|dir| !launch.mounts.contains(dir)),
             tls_files: TLS_SETTINGS.iter().filter_map(locate).collect(),
             files,
             data_dir: config.data_dir().as_deref().and_then(on_host),

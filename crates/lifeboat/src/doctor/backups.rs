@@ -86,8 +86,13 @@ impl Backups {
         flags.join(" ")
     }
 
-    pub(super) fn status_command(&self) -> String {
-        format!("lifeboat status --cluster {} {}", self.cluster, self.flags("--repo"))
+    pub(super) fn backup_command(&self) -> Option<String> {
+        self.repository.repo.is_some().then(|| self.command("backup"))
+    }
+
+    /// A command with the flags that select this cluster's backups.
+    pub(super) fn command(&self, name: &str) -> String {
+        format!("lifeboat {name} --cluster {} {}", self.cluster, self.flags("--repo"))
             .trim_end()
             .to_owned()
     }

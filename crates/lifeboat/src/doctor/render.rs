@@ -2,17 +2,35 @@
 
 use crate::output::escape_to_one_line;
 use doctor::{Diagnosis, Finding, Severity};
+use std::collections::BTreeMap;
 
 pub(super) fn render(diagnosis: &Diagnosis) -> String {
     let mut text = format!("{}\n", summarize(diagnosis));
     for finding in &diagnosis.findings {
         text += &format!("\n{}", render_finding(finding));
     }
-    if !diagnosis.unchecked.is_empty() {
+    let mut unchecked = diagnosis.unchecked.clone();
+    if diagnosis.healthy {
+        unchecked.splice(0..0, describe_skipped(diagnosis));
+    }
+    if !unchecked.is_empty() {
         text += "\nNot checked:\n";
-        text.extend(diagnosis.unchecked.iter().map(|what| line("  ", what)));
+        text.extend(unchecked.iter().map(|what| line("  ", what)));
     }
     text
+}
+
+/// One line for each set of members that some checks have missed.
+fn describe_skipped(diagnosis: &Diagnosis) -> Vec<String> {
+    let mut groups = BTreeMap::<_, Vec<_>>::new();
+    for result in diagnosis.checks.iter().filter(|it| !it.skipped.is_empty()) {
+        groups.entry(result.skipped.join(", ")).or_default().push(result.check.describe());
+    }
+    let describe = |(members, checks): (String, Vec<&str>)| {
+        let needs = "this needs root on each host, and etcd's unit, manifest or container";
+        format!("{members}: {}; {needs}", checks.join(", "))
+    };
+    groups.into_iter().map(describe).collect()
 }
 
 fn summarize(diagnosis: &Diagnosis) -> String {
@@ -27,9 +45,14 @@ fn summarize(diagnosis: &Diagnosis) -> String {
             format!("Found {} and {}", count(faults, "fault"), count(warnings, "warning"))
         }
     };
+    let incomplete = diagnosis.checks.iter().filter(|it| !it.skipped.is_empty());
+    let incomplete = incomplete.map(|it| it.check.describe()).collect::<Vec<_>>().join(", ");
     let verdict = match diagnosis.members.iter().filter(|it| it.state == "no_response").count() {
         silent @ 1.. if faults == 0 => {
             format!("{verdict}, but {} cannot be reached from here", count(silent, "member"))
+        }
+        _ if faults == 0 && !incomplete.is_empty() => {
+            format!("{verdict}, but not fully checked: {incomplete}")
         }
         _ => verdict,
     };

@@ -49,6 +49,28 @@ fn a_login_that_lacks_quorum_is_not_taken_for_a_network_fault() {
 }
 
 #[test]
+fn the_user_of_the_config_file_logs_in() {
+    let scene = Scene::start(Etcd::V3_7, 1, &[]);
+    for line in ["user add root:rootword", "user grant-role root root", "auth enable"] {
+        scene.client().etcdctl(line.split(' '));
+    }
+    let config = format!(
+        "repositories: [{{name: r, url: {}}}]\nclusters: [{{name: c, endpoints: ['{}'], \
+         user: root, password-file: {}, repositories: [r], schedule: '@hourly'}}]\n",
+        scene.path("repo").display(),
+        scene.client_url(0),
+        scene.path("password").display(),
+    );
+    std::fs::write(scene.path("lifeboat.yaml"), config).unwrap();
+    let arguments = format!("{} --config lifeboat.yaml --command-timeout 120s", scene.endpoints());
+    scene.diagnose(&arguments, "login_required");
+    std::fs::write(scene.path("password"), "rootword\n").unwrap();
+    let run = scene.shell(&format!("lifeboat doctor {arguments}")).ok();
+    let first = "but not fully checked: durability, recent health. The cluster has quorum.";
+    assert!(run.stdout.lines().next().unwrap().ends_with(first), "{run}");
+}
+
+#[test]
 fn a_lost_quorum_is_restored_from_the_survivor() {
     on_releases(|version| {
         let scene = Scene::start(version, 3, &[]);

@@ -124,7 +124,7 @@ fn a_full_disk_is_cured_by_deleting_unused_files() {
         );
         scene.diagnose("c.yaml", "disk_nearly_full");
         scene.shell("mount -o remount,size=1g m1").ok();
-        scene.assert_cured();
+        scene.diagnose("c.yaml", "data_in_memory");
 
         scene.stop(0);
         scene.shell("mount -o remount,ro m1").ok();

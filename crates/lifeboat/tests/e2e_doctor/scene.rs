@@ -68,7 +68,9 @@ impl Scene {
     }
 
     pub(crate) fn lay_out(version: Etcd, members: usize, flags: &[&str]) -> Self {
-        let directory = tempfile::Builder::new().prefix("lifeboat-doctor-").tempdir().unwrap();
+        // Doctor warns of data on tmpfs, which /tmp may be.
+        let directory =
+            tempfile::Builder::new().prefix("lifeboat-doctor-").tempdir_in("/var/tmp").unwrap();
         fs::set_permissions(&directory, fs::Permissions::from_mode(0o755)).unwrap();
         let bin = directory.path().join("bin");
         fs::create_dir(&bin).unwrap();

@@ -97,3 +97,19 @@ fn k3s_offers_and_restores_the_data_of_a_survivor() {
     assert!(run.stdout.contains("2 members healthy"), "{run}");
     assert_eq!(read_key(&cluster, 0), "later\n");
 }
+
+#[test]
+fn doctor_names_the_way_from_sqlite_to_etcd() {
+    let hosts = Hosts::start(1);
+    let host = &hosts[0];
+    install_k3s(host);
+    host.install_lifeboat();
+    host.write(
+        "/etc/systemd/system/k3s.service",
+        "[Service]\nExecStart=/usr/local/bin/k3s server\n",
+    );
+    host.write("/var/lib/rancher/k3s/server/db/state.db", "SQLite format 3\0");
+    host.ssh("systemctl daemon-reload");
+    let run = host.try_ssh("lifeboat doctor --command-timeout 120s").code_is(2);
+    run.stderr_has(&["runs k3s with SQLite", "cluster-init: true"]);
+}

@@ -1,0 +1,211 @@
+//! Whether there is one cluster: the running members, their settings, the API server and the
+//! backups must agree on who belongs to it.
+
+use crate::{
+    diagnosis::is_explained,
+    facts::{MemberFacts, Observations},
+    finding::{Cause, Finding, Step},
+    live::{ListedMember, MemberState},
+};
+use hosts::{discover::host_of_url, platform::replace_advice, quote};
+use std::collections::{BTreeMap, BTreeSet};
+
+pub(crate) fn diagnose(seen: &Observations, findings: &mut Vec<Finding>) {
+    for member in seen.members.iter().filter(|member| seen.is_reinitialised(member)) {
+        let finding =
+            Finding::about(member, Cause::OtherCluster, "has started a new, different cluster");
+        let evidence = "a stopped member has the data of a larger cluster, at a higher revision";
+        let cure = [member.stop(), Step::manual("start the other members")];
+        findings.push(
+            finding.evidence([evidence.to_owned()]).cure(cure).cure(seen.replace_member(member)),
+        );
+    }
+    let Some(reference) = seen.reference() else { return };
+    let states = seen.members.iter().filter_map(|member| Some((member, member.state()?)));
+    let foreign = states.filter(|(_, state)| !state.is_in_cluster_of(reference));
+    let (expected, unrelated): (Vec<_>, Vec<_>) = foreign
+        .filter(|(member, _)| !is_explained(findings, member))
+        .partition(|(member, state)| is_expected(seen, member, state, reference));
+    if let Some((_, state)) = unrelated.first() {
+        findings.push(
+            Finding::new(Cause::OtherCluster, "the endpoints belong to different clusters")
+                .evidence([describe(state), describe(reference)])
+                .cure([Step::manual("specify the endpoints of one cluster")]),
+        );
+    }
+    if expected.is_empty() {
+        findings.extend(report_foreign_contact(seen).or_else(|| report_missing_members(seen)));
+    } else if reference.members.len() == 1 {
+        // The rebuild corrects the member list too.
+        findings.retain(|finding| finding.cause != Cause::MembersDisagree);
+        findings.push(report_split(seen));
+    } else {
+        for (member, state) in expected {
+            let cure = match state.revision > reference.revision {
+                true => seen.choose_data(member),
+                false => seen.replace_member(member),
+            };
+            let predicate = "belongs to a different cluster than the others";
+            let finding = Finding::about(member, Cause::OtherCluster, predicate);
+            findings.push(finding.evidence([describe(state), describe(reference)]).cure(cure));
+        }
+    }
+    findings.extend(report_stray_endpoints(seen));
+}
+
+fn describe(state: &MemberState) -> String {
+    let names: Vec<_> = state.members.iter().map(|listed| listed.name.as_str()).collect();
+    let (id, revision) = (state.cluster_id, state.revision);
+    format!("cluster ID {id} has {}, at revision {revision}", names.join(", "))
+}
+
+/// Whether a server of another cluster is meant to be in this one. Its name is not enough:
+/// Kubernetes' cluster for events often has the same names.
+fn is_expected(
+    seen: &Observations,
+    member: &MemberFacts,
+    state: &MemberState,
+    reference: &MemberState,
+) -> bool {
+    let endpoint = member.live.as_ref().map_or("", |live| &live.endpoint);
+    let is_listed = |listed: &ListedMember| {
+        listed.has_client_url(endpoint)
+            || state.own_entry().is_some_and(|own| own.peer_urls == listed.peer_urls)
+    };
+    // Without endpoints from the user, doctor queries only the servers that this host names.
+    let is_followed = seen
+        .members
+        .iter()
+        .all(|it| it.local.is_some() || it.live.as_ref().is_some_and(|live| live.is_discovered));
+    seen.cluster_file.is_some()
+        || is_followed
+        || state.cluster_id == reference.cluster_id
+        || reference.members.len() > 1 && reference.members.iter().any(is_listed)
+}
+
+/// No cluster has a majority of the members, so none can take in the others.
+fn report_split(seen: &Observations) -> Finding {
+    let states = || seen.members.iter().filter_map(|member| Some((member, member.state()?)));
+    let latest = states().max_by_key(|(_, state)| state.revision);
+    let name = latest.map_or("MEMBER", |(member, _)| &member.name);
+    let choose = Step::manual(format!(
+        "stop the clients, and decide whose data to keep: {name} has the highest revision, and the writes that only the others have will be missing"
+    ));
+    Finding::new(Cause::OtherCluster, "the members run separate clusters, and each accepts writes")
+        .evidence(states().map(|(_, state)| describe(state)))
+        .cure([choose])
+        .cure(seen.rebuild_running(name, ""))
+}
+
+/// Only its log shows the cluster of an emptied member whose settings list no other.
+fn report_foreign_contact(seen: &Observations) -> Option<Finding> {
+    let ([member], [_]) = (&seen.members[..], seen.listed_members()) else { return None };
+    let warning = member.log.foreign_contact().filter(|_| member.is_serving())?;
+    let predicate = "runs alone, but members of another cluster keep contacting it";
+    let other = "if they are new members, or belong to an old cluster, stop them instead";
+    Some(
+        Finding::about(member, Cause::OtherCluster, predicate)
+            .evidence([format!("recent warning: `{warning}`")])
+            .cure([replace(seen, member, &find_peers(seen, member)?.1), Step::manual(other)]),
+    )
+}
+
+/// Member lists change, so only a cluster with under half of a known list is reported.
+fn report_missing_members(seen: &Observations) -> Option<Finding> {
+    let size = seen.listed_members().len();
+    let (member, _) = seen.serving().max_by_key(|(member, _)| list_initial(member).len())?;
+    let clusters = seen.backups.iter().flat_map(|backups| &backups.report.clusters);
+    let backed_up = clusters.map(|cluster| cluster.backed_up_members).max().unwrap_or(0);
+    let sources = [
+        (list_initial(member).len(), format!("the --initial-cluster of {}", member.name), {
+            format!("remove the former members from --initial-cluster in {}", member.settings())
+        }),
+        (backed_up, "the last backup".to_owned(), "take a backup".to_owned()),
+    ];
+    let (count, source, confirm) = sources.into_iter().find(|(count, ..)| size * 2 < *count)?;
+    let check = "run `lifeboat doctor` on the other hosts; if etcd serves there, the cluster is split, so pass a cluster file with all hosts";
+    Some(
+        Finding::new(Cause::MembersDisagree, "the cluster has fewer members than expected")
+            .evidence([format!("it lists {size}, but {source} lists {count}")])
+            .cure([
+                Step::manual(check),
+                Step::manual(format!("if they are gone for good, {confirm}")),
+            ]),
+    )
+}
+
+fn report_stray_endpoints(seen: &Observations) -> Option<Finding> {
+    let stray = Some(seen.stray_endpoints.join(", ")).filter(|urls| !urls.is_empty())?;
+    let urls = seen.listed_members().iter().filter_map(|listed| listed.client_urls.first());
+    let urls = urls.map(String::as_str).collect::<Vec<_>>().join(",");
+    Some(
+        Finding::new(Cause::MembersDisagree, "the API server has an endpoint that is no member")
+            .evidence([format!("nothing responds at {stray}, and no member advertises it")])
+            .cure([Step::manual(format!("restart kube-apiserver with --etcd-servers={urls}"))]),
+    )
+}
+
+/// The peer URLs in `--initial-cluster`, one for each member.
+fn list_initial(member: &MemberFacts) -> Vec<&String> {
+    let pairs = member.local.iter().flat_map(|local| &local.initial_cluster);
+    let by_name: BTreeMap<_, _> = pairs.map(|(name, url)| (name, url)).collect();
+    by_name.into_values().collect()
+}
+
+/// Offers a replacement before any restore, if a member that lists only itself may belong to a
+/// larger cluster. Runs after the other rules, and amends their cures.
+///
+/// kubeadm's first node has only itself in `--initial-cluster`, so it looks like a cluster of one
+/// once its data is deleted. Restoring it while the others serve would split the cluster.
+pub(crate) fn prefer_replacement(seen: &Observations, findings: &mut [Finding]) {
+    let ([member], 0..=1) = (&seen.members[..], seen.listed_members().len()) else { return };
+    let Some((sign, hosts)) = find_peers(seen, member) else { return };
+    let runs = |step: &Step, command| step.command.as_ref().is_some_and(|it| it.contains(command));
+    for finding in findings {
+        let restores = |it| runs(it, "lifeboat recover run") || runs(it, "lifeboat recover plan");
+        let at = match (finding.cure.iter().position(restores), finding.cause) {
+            (Some(at), _) => at,
+            // Its first step is a restore, which may have no command.
+            (None, Cause::DataLost) => 0,
+            (None, Cause::MemberDown) if member.log.shows_peers() => 0,
+            _ => continue,
+        };
+        if let Some(step) = finding.cure.get_mut(at) {
+            step.text.insert_str(0, "only if no other members have quorum: ");
+        }
+        finding.cure.insert(at, replace(seen, member, &hosts));
+        finding.evidence.push(sign.to_owned());
+    }
+}
+
+/// A sign that a member which lists only itself has peers, and the hosts of all members.
+fn find_peers(seen: &Observations, member: &MemberFacts) -> Option<(&'static str, Vec<String>)> {
+    let clusters = seen.backups.iter().flat_map(|backups| &backups.report.clusters);
+    let backed_up = list_hosts(clusters.flat_map(|cluster| &cluster.peer_urls));
+    let initial = list_hosts(list_initial(member).into_iter());
+    if backed_up.len() > 1 {
+        Some(("a backup lists other members", backed_up))
+    } else if initial.len() > 1 {
+        Some(("its --initial-cluster lists other members", initial))
+    } else {
+        let sign = "its log shows that other members contact it";
+        member.log.shows_peers().then(|| (sign, vec!["HOST".to_owned(); 3]))
+    }
+}
+
+fn list_hosts<'u>(urls: impl Iterator<Item = &'u String>) -> Vec<String> {
+    Vec::from_iter(urls.filter_map(|url| host_of_url(url)).collect::<BTreeSet<_>>())
+}
+
+/// A cluster file, if there is one, lacks the other members, so the command generates a new one.
+fn replace(seen: &Observations, member: &MemberFacts, hosts: &[String]) -> Step {
+    let text = "run `lifeboat doctor` on the other members' hosts; if they have quorum, replace \
+                this member, because a restore would split the cluster";
+    if let Some(platform) = seen.platform() {
+        return Step::manual(format!("{text}: {}", replace_advice(platform)));
+    }
+    let (name, hosts) = (quote(member.etcd_name()), quote(&hosts.join(",")));
+    let cluster = seen.invocation.cluster.as_deref().unwrap_or("etcd");
+    let flags = format!("--cluster {cluster} --discover {hosts}");
+    Step::run(text, format!("lifeboat recover replace all-members.yaml {name} {flags}"))
+}

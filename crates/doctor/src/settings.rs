@@ -1,0 +1,155 @@
+//! Where a member's settings are, and how they are spelled there.
+
+use crate::facts::{MemberFacts, Observations};
+use etcd_launch::{EtcdConfig, SettingOrigin};
+use hosts::{
+    platform::{Installation, Platform},
+    quote,
+    spec::Service,
+};
+use serde::{Deserialize, Serialize};
+
+/// The form of a setting, and the file, unit or process that has it.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) enum Source {
+    Flag(String),
+    Variable(String),
+    ConfigFile(String),
+    /// The config file of a distribution, which generates etcd's own settings.
+    Distribution(Platform, String),
+}
+
+impl Source {
+    /// Returns `None` if the setting has etcd's default.
+    pub(crate) fn of(config: &EtcdConfig, flag: &str) -> Option<Self> {
+        match config.origin(flag) {
+            SettingOrigin::Flag(place) => Some(Self::Flag(place)),
+            SettingOrigin::Variable(place) => Some(Self::Variable(place)),
+            SettingOrigin::File(file) => Some(Self::ConfigFile(file)),
+            SettingOrigin::Default => None,
+        }
+    }
+
+    pub(crate) fn of_installation(installation: &Installation) -> Self {
+        Self::Distribution(installation.platform, installation.config.clone())
+    }
+
+    /// The file in which etcd's settings can be edited directly.
+    pub(crate) fn file(&self) -> Option<&str> {
+        match self {
+            Self::Flag(place) | Self::Variable(place) | Self::ConfigFile(place) => {
+                place.starts_with('/').then_some(place)
+            }
+            Self::Distribution(..) => None,
+        }
+    }
+
+    fn place(&self) -> Option<String> {
+        match self {
+            Self::Flag(place) | Self::Variable(place) | Self::ConfigFile(place) => {
+                (!place.starts_with("process ")).then(|| place.clone())
+            }
+            Self::Distribution(Platform::K3s | Platform::Rke2, file) => {
+                Some(format!("the `etcd-arg` list of {file}"))
+            }
+            Self::Distribution(Platform::K0s, file) => {
+                Some(format!("`spec.storage.etcd.extraArgs` of {file}"))
+            }
+            Self::Distribution(platform, _) => {
+                Some(format!("the etcd settings of {}", platform.name()))
+            }
+        }
+    }
+
+    /// A setting's name as it is written here, and what separates it from its value.
+    fn spell_name(&self, flag: &str) -> (String, &'static str) {
+        match self {
+            Self::Variable(_) => (format!("ETCD_{}", flag.to_uppercase().replace('-', "_")), "="),
+            Self::ConfigFile(_) | Self::Distribution(Platform::K0s, _) => (flag.to_owned(), ": "),
+            Self::Distribution(Platform::K3s | Platform::Rke2, _) => (flag.to_owned(), "="),
+            Self::Flag(_) | Self::Distribution(..) => (format!("--{flag}"), "="),
+        }
+    }
+
+    fn add_place(&self, text: String) -> String {
+        text + &self.place().map(|place| format!(" in {place}")).unwrap_or_default()
+    }
+
+    /// A setting as it is written here, with its place: `ETCD_NAME=m1 in /etc/default/etcd`.
+    fn spell(&self, flag: &str, value: &str) -> String {
+        let (name, separator) = self.spell_name(flag);
+        self.add_place(format!("`{name}{separator}{value}`"))
+    }
+}
+
+/// The names of settings, each place following those that it has.
+pub(crate) fn list_names(settings: &[(&str, &Source)]) -> String {
+    let groups = settings.chunk_by(|(_, one), (_, other)| one == other).map(|group| {
+        let names: Vec<_> = group.iter().map(|(flag, source)| source.spell_name(flag).0).collect();
+        group[0].1.add_place(names.join(", "))
+    });
+    groups.collect::<Vec<_>>().join(", and ")
+}
+
+impl MemberFacts {
+    fn source(&self) -> Option<&Source> {
+        self.local.as_ref()?.source.as_ref()
+    }
+
+    /// Where its settings are.
+    pub(crate) fn settings(&self) -> String {
+        let service = self.local.as_ref().and_then(|local| local.service.as_ref());
+        match (self.source(), service) {
+            (Some(source @ Source::Distribution(..)), _) => source.place().unwrap_or_default(),
+            (_, Some(Service::StaticPod(manifest))) => {
+                format!("the manifest {}", manifest.display())
+            }
+            (source, Some(Service::Systemd(unit))) => {
+                let file = source.and_then(Source::file).unwrap_or("its config file");
+                format!("{file} or its unit (`systemctl cat {}`)", quote(unit))
+            }
+            _ => "its flags, variables or config file".to_owned(),
+        }
+    }
+
+    /// A setting as this member needs it. etcd ignores flags next to a config file, and does not
+    /// start with a flag next to a variable of the same name.
+    pub(crate) fn spell(&self, flag: &str, value: &str) -> String {
+        let spelled = self.source().map(|source| source.spell(flag, value));
+        spelled.unwrap_or_else(|| format!("`--{flag}={value}`"))
+    }
+}
+
+impl Observations {
+    /// A setting for all members, in the form of one whose host was examined.
+    pub(crate) fn spell(&self, flag: &str, value: &str) -> String {
+        let known = self.members.iter().find(|member| member.source().is_some());
+        known.unwrap_or(&MemberFacts::default()).spell(flag, value)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn settings_are_spelled_as_their_source_needs_them() {
+        let file = || "/f".to_owned();
+        for (source, spelled) in [
+            (Source::Flag(file()), "`--snapshot-count=1` in /f"),
+            (Source::Flag("process 7".into()), "`--snapshot-count=1`"),
+            (Source::Variable(file()), "`ETCD_SNAPSHOT_COUNT=1` in /f"),
+            (Source::ConfigFile(file()), "`snapshot-count: 1` in /f"),
+            (
+                Source::Distribution(Platform::K3s, file()),
+                "`snapshot-count=1` in the `etcd-arg` list of /f",
+            ),
+            (
+                Source::Distribution(Platform::K0s, file()),
+                "`snapshot-count: 1` in `spec.storage.etcd.extraArgs` of /f",
+            ),
+        ] {
+            assert_eq!(source.spell("snapshot-count", "1"), spelled);
+        }
+    }
+}

@@ -1,0 +1,152 @@
+//! Runs the cures of `lifeboat doctor` as it prints them, on the host where it prints them.
+//! The faults are in [`table`], and their shell functions in `cures/faults.sh`.
+
+mod table;
+
+use jiff::{SignedDuration, Timestamp};
+use serde_json::{Value, json};
+use testbed::{Client, Etcd, EtcdOnHosts, Host, Hosts, Run, Security, until};
+
+/// Scripts run on the last host, as doctor does.
+struct Case {
+    etcd: Etcd,
+    members: u8,
+    security: Security,
+    /// Creates the fault.
+    fault: &'static str,
+    /// Doctor's arguments.
+    arguments: &'static str,
+    /// For a step without a command: words of its text, and a script that does what it says.
+    by_hand: &'static [(&'static str, &'static str)],
+    /// Words of the steps that are alternatives to the chosen cure.
+    skipped: &'static [&'static str],
+    /// A placeholder in a command, for which the addresses of all hosts are filled in.
+    placeholder: Option<&'static str>,
+    /// How many hosts are gone for good. These are the first ones.
+    lost_hosts: usize,
+}
+
+const ONE: Case = Case {
+    etcd: Etcd::V3_7,
+    members: 1,
+    security: Security::Plain,
+    fault: "",
+    arguments: "",
+    by_hand: &[],
+    skipped: &[],
+    placeholder: None,
+    lost_hosts: 0,
+};
+const TWO: Case = Case { members: 2, ..ONE };
+const THREE: Case = Case { members: 3, ..ONE };
+
+impl Case {
+    fn run(&self, cause: doctor::Cause) {
+        let hosts = Hosts::start(self.members);
+        let builder = EtcdOnHosts::builder(self.etcd).data_dir("/var/lib/etcd/data");
+        let cluster = builder.security(self.security).start(&hosts);
+        for host in hosts.iter() {
+            self.prepare(&hosts, host, &cluster);
+        }
+        let client = cluster.client();
+        client.write_sample();
+        let keys = read_keys(&client, 0);
+        let host = hosts.last().unwrap();
+        run_script(host, self.fault).ok();
+        hosts[..self.lost_hosts].iter().for_each(Host::cut_power);
+
+        let doctor = |flags: &str| {
+            host.try_ssh(&format!("lifeboat doctor {} {flags} -w json", self.arguments))
+        };
+        let (mut by_hand, mut skipped) = (self.by_hand.to_vec(), self.skipped.to_vec());
+        // etcd may need a moment to fail.
+        let diagnose = || {
+            let report: Value = serde_json::from_str(&doctor("").stdout).ok()?;
+            // The lack of quorum is reported before some of its causes.
+            let mut findings = report["findings"].as_array()?.iter();
+            let first =
+                findings.find(|it| it["cause"] == json!(cause) || it["cause"] != "no_quorum");
+            first.filter(|it| it["cause"] == json!(cause)).cloned()
+        };
+        let finding = until("the finding", diagnose, || doctor("").to_string());
+        eprintln!("{finding:#}");
+        for step in finding["cure"].as_array().unwrap() {
+            let has = |words: &str| step["text"].as_str().unwrap().contains(words);
+            if self.skipped.iter().any(|words| has(words)) {
+                skipped.retain(|words| !has(words));
+            } else if let Some(command) = step["command"].as_str() {
+                let all = Vec::from_iter(hosts.iter().map(|it| it.address().to_string())).join(",");
+                run_printed(
+                    host,
+                    &self.placeholder.map_or(command.into(), |it| command.replace(it, &all)),
+                );
+            } else if let Some(at) = by_hand.iter().position(|(words, _)| has(words)) {
+                run_script(host, by_hand.remove(at).1).ok();
+            }
+        }
+        assert_eq!((by_hand, skipped), (vec![], vec![]), "the cure lacks these steps");
+
+        for index in self.lost_hosts..hosts.len() {
+            let write = || client.try_etcdctl_at(index, ["put", "probe", "1"]);
+            let account = || format!("{}\n{}", write(), hosts[index].journal("etcd"));
+            until("a write", || (write().code == Some(0)).then_some(()), account);
+            let found = read_keys(&client, index);
+            assert!(keys.iter().all(|key| found.contains(key)), "member {index} lacks keys");
+        }
+        let report = doctor("--command-timeout 120s").ok().json();
+        assert_eq!(report["findings"], json!([]));
+        assert_eq!(report["members"].as_array().unwrap().len(), hosts.len() - self.lost_hosts);
+    }
+
+    /// Gives the host what an administrator has there: the tools, and SSH access to the others.
+    fn prepare(&self, hosts: &Hosts, host: &Host, cluster: &EtcdOnHosts) {
+        host.install_lifeboat();
+        let read = |file| std::fs::read_to_string(file).unwrap();
+        host.write_script("/root/agent", &read(hosts.lifeboat_launcher()));
+        host.write("/root/.ssh/id_ed25519", read(hosts.ssh_key()));
+        host.write("/root/.ssh/known_hosts", read(hosts.known_hosts()));
+        host.write("/root/faults.sh", include_str!("cures/faults.sh"));
+        let etcdctl = cluster.etcdctl_on_host();
+        host.ssh(&format!("chmod 600 .ssh/id_ed25519 && ln -s {etcdctl} /usr/local/bin"));
+        if self.security == Security::Tls {
+            let day = |days: i64| {
+                let time = Timestamp::now() + SignedDuration::from_hours(days * 24);
+                time.strftime("%Y%m%d%H%M%SZ").to_string()
+            };
+            let usage = "extendedKeyUsage=serverAuth,clientAuth\nsubjectAltName=IP:";
+            for (file, address, end) in [
+                ("expired", host.address(), -1),
+                ("expiring", host.address(), 10),
+                ("elsewhere", hosts.gateway(), 300),
+            ] {
+                let (extensions, period) = (format!("{usage}{address}"), [&*day(-300), &*day(end)]);
+                let issued = cluster.certificates().issue(host.name(), "ca", &extensions, period);
+                host.write(&format!("/root/{file}.pem"), issued);
+            }
+        }
+    }
+}
+
+fn read_keys(client: &Client, index: usize) -> Vec<(Value, Value)> {
+    let found = client.try_etcdctl_at(index, ["get", "", "--prefix", "-w", "json"]).ok().json();
+    let keys = found["kvs"].as_array().unwrap().iter();
+    keys.map(|it| (it["key"].clone(), it["value"].clone())).collect()
+}
+
+fn run_script(host: &Host, script: &str) -> Run {
+    host.try_ssh(&format!("set -e; . /root/faults.sh\n{script}"))
+}
+
+/// Skips the prompts. With a script as the agent, the large test binary is not sent to the hosts.
+#[track_caller]
+fn run_printed(host: &Host, command: &str) {
+    if command.ends_with("--fix") {
+        // It ends with another examination, which may find what the next step cures.
+        let run = host.try_ssh(&format!("{command} --yes"));
+        assert!(run.stdout.contains("Fixed: "), "{run}");
+    } else if command.starts_with("lifeboat recover") {
+        eprintln!("{}", host.ssh(&format!("{command} --yes --agent /root/agent")));
+    } else {
+        host.ssh(command);
+    }
+}

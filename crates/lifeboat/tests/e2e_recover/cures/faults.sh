@@ -1,0 +1,105 @@
+# shellcheck shell=bash
+# Functions that create faults on a test host, and that carry out the manual steps of cures.
+[ "$(systemd-detect-virt --container)" = systemd-nspawn ] && [ -e /root/faults.sh ] || exit 1
+
+data=/var/lib/etcd/data settings=/etc/default/etcd drop_in=/etc/systemd/system/etcd.service.d/z.conf
+name=m$(hostname | tr -d h)
+address=$(ip -4 -o address show eth0 | awk '{ sub("/.*", "", $4); print $4; exit }')
+
+address_of() { echo "${address%.*}.1$1"; }
+# on N SCRIPT: runs the script on host N.
+on() { ssh -n "$(address_of "$1")" "set -e; . /root/faults.sh; $2"; }
+# on_all SCRIPT: runs it on the hosts before this one, then here.
+on_all() { for n in $(seq "${name#m}"); do on "$n" "$1"; done; }
+
+retry() {
+  for _ in $(seq 600); do
+    ! "$@" || return 0
+    sleep 0.2
+  done
+  return 1
+}
+# at N ARGUMENT...: runs etcdctl against member N until it succeeds.
+at() { retry etcdctl --endpoints "$(address_of "$1"):2379" "${@:2}" >/dev/null; }
+id_of() { etcdctl --endpoints "$(address_of 1):2379" member list | grep ", m$1," | cut -d, -f1; }
+serves() { retry etcdctl put probe 1 >/dev/null; }
+
+stop() { systemctl stop etcd; }
+start() { systemctl reset-failed etcd; systemctl restart --no-block etcd; }
+restart() { stop; start; }
+wipe() { stop; rm -rf "$data/member"; }
+
+# set_variable NAME VALUE, unset_variable NAME: without the prefix ETCD_.
+unset_variable() { sed -i "/^ETCD_$1=/d" "$settings"; }
+set_variable() { unset_variable "$1"; echo "ETCD_$1=$2" >>"$settings"; }
+# set_unit LINE...: replaces the earlier lines.
+set_unit() { mkdir -p "${drop_in%/*}"; printf '%s\n' '[Service]' "$@" >"$drop_in"; systemctl daemon-reload; }
+install_etcd() { set_unit ExecStart= "ExecStart=/opt/etcd-$1/etcd ${2:-}"; }
+
+use_certificate() { cp -n /etc/etcd/pki/server.pem /root/good.pem; cp "/root/$1.pem" /etc/etcd/pki/server.pem; }
+
+# Gives the member an address that its host does not have, so the real one is its new address.
+move_away() {
+  local old=${address%.*}.99
+  at 1 member update "$(id_of "${name#m}")" --peer-urls "http://$old:2380"
+  stop
+  sed -i "s#/$address:#/$old:#g" "$settings"
+}
+
+# Restores /root/s.db with etcd's default name and IDs.
+restore_with_defaults() {
+  stop
+  rm -r "$data"
+  /opt/etcd-3.7/etcdutl snapshot restore /root/s.db --data-dir "$data"
+  chown -R etcd:etcd "$data"
+}
+
+# put_large COUNT: overwrites one key with 500 kB, until that fails.
+put_large() {
+  for _ in $(seq "$1"); do
+    head -c 500000 /dev/zero | tr '\0' x | etcdctl put filler >/dev/null || return 0
+  done
+}
+database_size() { etcdctl endpoint status -w json | grep -oP '"dbSize":\K[0-9]+'; }
+set_quota() { on_all "set_variable QUOTA_BACKEND_BYTES $1; restart"; serves; }
+
+# run_pod VOLUMES: a stand-in for the kubelet. Unless the manifest mounts the data directory, etcd
+# gets an empty one that ends with it.
+run_pod() {
+  local flags
+  flags=$(sed -E 's/^ETCD_([^=]*)="?([^"]*)"?/--\L\1\E=\2/; s/_/-/g' "$settings")
+  mkdir -p /etc/kubernetes/manifests "$data"
+  cat >/etc/kubernetes/manifests/etcd.yaml <<EOF
+kind: Pod
+metadata: {name: etcd, namespace: kube-system}
+spec:
+  containers:
+  - name: etcd
+    command: [etcd, $(sed 's/.*/"&",/' <<<"$flags" | tr '\n' ' ')]
+    volumeMounts: [${1:+{mountPath: $data, name: data\}}]
+  volumes: [${1:+{name: data, hostPath: {path: $data\}\}}]
+EOF
+  systemctl stop pod 2>/dev/null || true
+  # shellcheck disable=SC2086 # one flag on each line
+  systemd-run --collect --unit=pod --property="TemporaryFileSystem=$([ -n "$1" ] || echo "$data")" \
+    /opt/etcd-3.7/etcd $flags
+  serves
+}
+
+# Moves the member into a pod without a volume, with its keys.
+move_to_pod() {
+  etcdctl get '' --prefix -w json >/root/keys.json
+  systemctl mask --now etcd
+  rm -r "$data" /etc/systemd/system/etcd.service.d
+  run_pod ''
+  grep -oE '"key":"[^}]*' /root/keys.json | sed -E 's/,"lease":[0-9]+//' | while read -r pair; do
+    curl -fsS -o /dev/null -d "{$pair}" http://127.0.0.1:2379/v3/kv/put
+  done
+}
+
+# set_api_server URLS: writes only its manifest.
+set_api_server() {
+  mkdir -p /etc/kubernetes/manifests
+  printf '%s\n' 'kind: Pod' 'spec:' '  containers:' '  - name: kube-apiserver' '    command:' '    - kube-apiserver' \
+    "    - --etcd-servers=$1" >/etc/kubernetes/manifests/kube-apiserver.yaml
+}
