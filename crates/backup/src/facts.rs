@@ -94,7 +94,9 @@ pub(crate) fn etcd_of(
         members: survey.members.iter().map(describe_member).collect(),
         doubt: None,
         encryption_keys: Some(counts.into_counts().map(needed).collect()),
-        profile: Some(profile.finish(survey.meta.restore.map(origin))),
+        profile: Some(
+            profile.finish(survey.meta.restore.map(origin), survey.meta.consistent_index),
+        ),
         token_revision: samples.token_revision(),
         has_v2_keys: false,
     };

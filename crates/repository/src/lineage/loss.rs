@@ -242,6 +242,7 @@ impl fmt::Display for Loss {
             (Evidence::Keys, LossKind::Unknown) => "hardly any earlier key is left".into(),
             (Evidence::KubernetesUid, _) => "it has another Kubernetes cluster".into(),
             (Evidence::ClusterId, _) => "it has another cluster ID".into(),
+            (Evidence::RaftIndex, _) => "its raft log does not continue the earlier one".into(),
             (Evidence::Host, _) => "it is on another host".into(),
             _ => "its keys do not match the earlier ones".into(),
         };

@@ -27,6 +27,9 @@ pub struct DataProfile {
     /// The last restore by Lifeboat that the data has been through.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restore: Option<RestoreOrigin>,
+    /// The raft index of the last entry that the database has applied.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub raft_index: Option<u64>,
     /// The stamps with the lowest create revisions.
     oldest: String,
     /// The stamps with the lowest [`scatter`] of their create revision, in that order.
@@ -104,11 +107,12 @@ impl ProfileSampler {
     }
 
     /// Returns the profile of the keys that were added.
-    pub fn finish(self, restore: Option<RestoreOrigin>) -> DataProfile {
+    pub fn finish(self, restore: Option<RestoreOrigin>, raft_index: Option<u64>) -> DataProfile {
         let join = |stamps: Vec<String>| stamps.join(" ");
         DataProfile {
             leased_keys: self.leased_keys,
             restore,
+            raft_index,
             oldest: join(self.oldest.iter().map(ToString::to_string).collect()),
             spread: join(self.spread.iter().map(|(_, stamp)| stamp.to_string()).collect()),
             complete: !self.has_dropped,

@@ -12,6 +12,12 @@ const BUMP_MIN: u64 = 500_000_000;
 /// Fewer keys can match those of an emptied etcd by chance.
 const SURVIVORS_MIN: usize = 3;
 
+/// etcd before 3.5.3 can save its raft index a little ahead of its data.
+const INDEX_TOLERANCE: u64 = 3;
+
+/// A restore starts with a few raft entries, which can outnumber the revisions of fewer keys.
+const RESTORED_KEYS_MIN: u64 = 20;
+
 /// Returns true if only the revision bump of a restore explains the step.
 pub fn is_bump(from: Revision, to: Revision) -> bool {
     to > from && to.writes_since(from) >= BUMP_MIN
@@ -69,6 +75,8 @@ pub enum Evidence {
     Hash,
     /// The samples of the keys.
     Keys,
+    /// The raft index, compared with the revision.
+    RaftIndex,
     /// The changes that history has recorded.
     History,
     /// The UID of the `kube-system` namespace.
@@ -133,6 +141,9 @@ pub fn relate(
             let is_empty = has_fallen && later.revision <= Revision::FIRST;
             if has_lost_most || is_empty || is_bump(later.revision, earlier.revision) {
                 (loss, evidence)
+            } else if has_data && same_uid.is_none() && later.may_have_written_all(earlier) {
+                // Keys of the same lengths that are written in the same order have the same sample.
+                (Relation::Unknown, Evidence::ClusterId)
             } else if has_data {
                 (Relation::Restored, Evidence::ClusterId)
             } else {
@@ -143,6 +154,7 @@ pub fn relate(
         _ if same_hash == Some(false) => (loss, Evidence::Hash),
         _ if keys.contradictions > 0 => (loss, Evidence::Keys),
         _ if same_hash == Some(true) => (Relation::Continues, Evidence::Hash),
+        _ if later.has_shorter_log_than(earlier) => (loss, Evidence::RaftIndex),
         _ if descends && (!has_lost_most || keys.survivors >= SURVIVORS_MIN) => {
             (Relation::Continues, Evidence::Keys)
         }
@@ -199,6 +211,27 @@ impl<'a> Observation<'a> {
     /// The host that the cluster ran on, if it has only loopback addresses.
     pub(super) fn find_loopback_host(&self) -> Option<&'a str> {
         self.host.filter(|_| self.peer_urls.iter().chain(&self.endpoint).all(|it| is_loopback(it)))
+    }
+
+    /// The raft entries that have created no revision, such as elections and compactions. Each
+    /// revision takes an entry, so this never falls. `None` after a restore that restarted the log.
+    fn count_other_entries(&self) -> Option<u64> {
+        // A file that was built from history does not have the index of its revision.
+        let index = self.endpoint.and(self.profile)?.raft_index?;
+        index.checked_sub(self.revision.to_unsigned())
+    }
+
+    fn has_shorter_log_than(&self, earlier: &Self) -> bool {
+        let counts = self.count_other_entries().zip(earlier.count_other_entries());
+        // Without a later write, a member of etcd 3.4 may not have saved its index.
+        self.revision > earlier.revision
+            && counts.is_some_and(|(own, earlier)| own.saturating_add(INDEX_TOLERANCE) < earlier)
+    }
+
+    /// Whether its raft log is long enough for all its revisions, so that it need not be a restore.
+    fn may_have_written_all(&self, earlier: &Self) -> bool {
+        self.count_other_entries().is_some()
+            && earlier.keys.is_some_and(|counts| counts.keys >= RESTORED_KEYS_MIN)
     }
 
     fn is_on_other_host(&self, other: &Self) -> bool {

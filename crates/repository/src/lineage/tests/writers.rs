@@ -10,6 +10,8 @@ struct Disk {
     keys: BTreeMap<String, (KeyStamp, bool)>,
     restore: Option<RestoreOrigin>,
     id: u32,
+    /// The raft entries besides those of its revisions. `None` if the index is not recorded.
+    other_entries: Option<i64>,
 }
 
 impl Disk {
@@ -73,6 +75,9 @@ impl Site {
             "delete-one" => disk.delete("/routes/99"),
             "delete-some" => (1..4).for_each(|n| disk.delete(&format!("/routes/{n}"))),
             "empty" => *disk = Disk { revision: 1, id: disk.id, ..Disk::default() },
+            "young" => disk.other_entries = Some(4),
+            "aged" => disk.other_entries = Some(50),
+            "new-log" => disk.other_entries = Some(4 - disk.revision),
             "new-id" => disk.id += 1,
             "save" => self.saved = disk.clone(),
             "swap" => std::mem::swap(disk, &mut self.saved),
@@ -102,7 +107,7 @@ impl Site {
 
     fn back_up(&mut self) -> BackupId {
         self.hours += 1;
-        let Disk { revision, keys, restore, id } = &self.disk;
+        let Disk { revision, keys, restore, id, other_entries } = &self.disk;
         let text =
             format!("http://127.0.0.1:2379 id{id} http://localhost:2380 host=h{}", self.host);
         let mut manifest = backup(0, &text, self.manifests.last().map(|it| it.id));
@@ -113,7 +118,8 @@ impl Site {
         if !self.is_old_release {
             let mut sampler = ProfileSampler::default();
             keys.values().for_each(|(stamp, has_lease)| sampler.add(*stamp, *has_lease));
-            manifest.etcd.profile = Some(sampler.finish(*restore));
+            let index = other_entries.map(|entries| (revision + entries).cast_unsigned());
+            manifest.etcd.profile = Some(sampler.finish(*restore, index));
             manifest.lineage = judge_next(&self.manifests, &self.annotations, &manifest, None).0;
         }
         let json = serde_json::to_string(&manifest).unwrap();
@@ -145,6 +151,11 @@ fn losses_last_until_they_are_restored_or_confirmed() {
         ("good empty b beats beats b b b month b b b", Some(Reset)),
         ("good empty beats beats b b b b month b", Some(Reset)),
         ("good empty new-id new-host beats beats b b b b", Some(Reset)),
+        // The emptied etcd gets keys that look the same. A restore has a short raft log instead.
+        ("aged good empty young routes beats few b b b b", Some(RolledBack)),
+        ("young good empty young new-id routes beats few b b b b", Some(Unknown)),
+        ("aged b new-log new-id few b b b b", None),
+        ("young b few aged b b b b", None),
         ("good empty churn b b b b", Some(Unknown)),
         ("save routes good swap b churn b b b month b", Some(RolledBack)),
         ("save routes good swap churn b b b b", Some(RolledBack)),
