@@ -76,6 +76,12 @@ impl PrinterState {
                 if let Some(doubt) = &manifest.etcd.doubt {
                     stderr_line!("warning: newer data may exist: {doubt}");
                 }
+                let losses = manifest.lineage.iter().map(|lineage| lineage.losses());
+                let mut deletions =
+                    losses.flat_map(|losses| losses.list_deletions(&manifest, manifest.finished));
+                if let Some(loss) = deletions.find(|loss| loss.after.backup == manifest.id) {
+                    stderr_line!("warning: {loss}\nhelp: {}", in_flags(&loss.advice(manifest.id)));
+                }
             }
             Event::RevisionFell { repository, fallen } => {
                 stderr_line!("WARNING: in {}: {fallen}", self.repositories[repository]);
