@@ -5,7 +5,10 @@ use crate::{
     finding::{Cause, Finding, Step},
 };
 use jiff::SignedDuration;
-use repository::{lineage::is_bump, listing::ReportedLoss};
+use repository::{
+    lineage::{is_bump, is_mass_deletion},
+    listing::ReportedLoss,
+};
 use status::{ClusterStatus, FindingKind, Severity, StatusReport};
 use units::Revision;
 
@@ -19,16 +22,18 @@ pub struct BackupFacts {
     pub report: StatusReport,
     /// The command that prints the report.
     pub command: String,
-    /// The command that takes a backup, unless the config file has the cluster. It lacks the
-    /// connection flags.
-    pub backup_command: Option<String>,
+    /// The command that takes a backup, without connection flags.
+    pub backup_command: String,
+    /// Whether that command finds the endpoints in the config file.
+    pub is_configured: bool,
 }
 
 pub(crate) fn diagnose(seen: &Observations, findings: &mut Vec<Finding>) {
     let Some(BackupFacts { report, command, .. }) = &seen.backups else { return };
     let live = seen.serving().map(|(_, state)| state.revision).max();
     let mut losses = report.clusters.iter().filter_map(|status| find_loss(seen, status, live?));
-    findings.extend(losses.next());
+    let difference = || report.clusters.iter().find_map(|status| report_difference(seen, status));
+    findings.extend(losses.next().or_else(difference));
     let all = report.clusters.iter().flat_map(|status| &status.attention);
     let problems: Vec<_> = all
         .filter(|it| it.severity == Severity::Problem || it.kind == FindingKind::KeyLoss)
@@ -57,7 +62,13 @@ fn find_loss(seen: &Observations, status: &ClusterStatus, live: Revision) -> Opt
         // The cluster has quorum, which only a distribution's printed procedure does not check.
         let flag = if seen.has_only_procedure() { "" } else { " --allow-healthy" };
         let restore = Step::run("restore the last point before the loss", command + flag);
-        return (!is_restored).then(|| report_loss(seen, loss.to_string(), restore));
+        let mut finding = report_loss(seen, loss.to_string(), restore);
+        if live >= loss.last_good_revision() {
+            // The backup after the loss may be of one emptied member, which has rejoined since.
+            let first = "first take a backup, and continue only if doctor still reports the loss";
+            finding.cure.insert(0, back_up(seen, first));
+        }
+        return (!is_restored).then_some(finding);
     }
     // A backup that ended during the examination may be ahead of what the members reported.
     let last = status.last_backup.filter(|it| it.finished < seen.started);
@@ -86,15 +97,39 @@ fn find_loss(seen: &Observations, status: &ClusterStatus, live: Revision) -> Opt
     (live < revision).then(|| report_loss(seen, evidence, restore))
 }
 
-fn report_loss(seen: &Observations, evidence: String, restore: Step) -> Finding {
-    // `recover` resumes configured backups itself. With a cluster file, the flags are a host's.
-    let command = seen.backups.as_ref().and_then(|backups| backups.backup_command.as_ref());
+/// Only a backup can compare the data of a cluster that has passed its old revision.
+fn report_difference(seen: &Observations, status: &ClusterStatus) -> Option<Finding> {
+    let (backed_up, (_, live)) = (status.backed_up.as_ref()?, seen.serving().next()?);
+    let id = live.cluster_id.to_string();
+    let is_restored = is_bump(status.last_backup?.revision, live.revision);
+    let other_id = backed_up.id.as_ref().filter(|it| **it != id && !is_restored);
+    let other_id = other_id.map(|it| format!("it has cluster ID {id}, and the backup {it}"));
+    let keys = live.load.keys.filter(|keys| is_mass_deletion(backed_up.lasting_keys, *keys));
+    let keys =
+        keys.map(|it| format!("it has {it} keys, and the backup {}", backed_up.lasting_keys));
+    let evidence: Vec<_> = other_id.into_iter().chain(keys).collect();
+    let text = "take a backup, which reports any loss and keeps the point before it";
+    (!evidence.is_empty()).then(|| {
+        Finding::new(Cause::NoRecentBackup, "the cluster differs from its last backup")
+            .evidence(evidence)
+            .cure([back_up(seen, text)])
+    })
+}
+
+/// With a cluster file, the connection flags are those of a host, so no command is given.
+fn back_up(seen: &Observations, text: &str) -> Step {
     let live = seen.serving().find_map(|(member, _)| member.live.as_ref());
-    let text = "then take a backup, which ends the report of the loss";
-    let back_up = match command.zip(live).filter(|_| seen.cluster_file.is_none()) {
-        Some((command, live)) => Step::run(text, format!("{command} {}", live.client_flags)),
+    match seen.backups.as_ref().zip(live).filter(|_| seen.cluster_file.is_none()) {
+        Some((backups, _)) if backups.is_configured => Step::run(text, &backups.backup_command),
+        Some((backups, live)) => {
+            Step::run(text, format!("{} {}", backups.backup_command, live.client_flags))
+        }
         None => Step::manual(text),
-    };
+    }
+}
+
+fn report_loss(seen: &Observations, evidence: String, restore: Step) -> Finding {
+    let back_up = back_up(seen, "then take a backup, which ends the report of the loss");
     let confirm = "or, if you reset or rolled back the cluster on purpose, take a backup, and \
                    confirm the change as `lifeboat status` describes";
     Finding::new(Cause::DataLost, "the cluster has lost data that its backups have")
@@ -130,7 +165,7 @@ mod tests {
             attention: Vec::new(),
             notes: Vec::new(),
             peer_urls: Vec::new(),
-            backed_up_members: 1,
+            backed_up: None,
             fallen: fell_from.map(|revision| FallenRevision {
                 loss: None,
                 newest: id(1),
@@ -147,8 +182,34 @@ mod tests {
             clusters: vec![status],
             unconfigured: Vec::new(),
         };
-        seen.backups = Some(BackupFacts { report, command: String::new(), backup_command: None });
+        seen.backups = Some(BackupFacts {
+            report,
+            command: String::new(),
+            backup_command: String::new(),
+            is_configured: true,
+        });
         seen
+    }
+
+    #[test]
+    fn another_id_or_far_fewer_keys_than_the_last_backup_are_a_warning() {
+        for (id, keys, findings) in
+            [("1", 60, ""), ("2", 100, "no_recent_backup"), ("1", 3, "no_recent_backup")]
+        {
+            let mut seen = observe(100, 5, None);
+            seen.states_mut().for_each(|state| state.load.keys = Some(keys));
+            let status = &mut seen.backups.as_mut().unwrap().report.clusters[0];
+            let name = format!("{:020}-20260101T000000Z", 90).parse().unwrap();
+            let (finished, revision) = (jiff::Timestamp::MIN, Revision(90));
+            status.last_backup =
+                Some(status::LastBackup { name, finished, revision, bytes: 1, stored_bytes: 1 });
+            status.backed_up = Some(status::BackedUpCluster {
+                id: Some(id.into()),
+                members: 1,
+                lasting_keys: 100,
+            });
+            seen.assert_findings(findings, &[]);
+        }
     }
 
     #[test]

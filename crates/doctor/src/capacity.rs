@@ -24,6 +24,8 @@ pub(crate) struct Load {
     quota_bytes: Option<u64>,
     /// Whether it has never been compacted, although most of its revisions are history.
     is_never_compacted: bool,
+    /// The number of keys, if it serves metrics.
+    pub(crate) keys: Option<u64>,
     open_files: f64,
     open_files_max: Option<f64>,
 }
@@ -34,6 +36,7 @@ impl Load {
         let has_history = mvcc("current_revision") > mvcc("keys_total").map(|keys| keys * 10.0);
         Self {
             is_never_compacted: has_history && mvcc("compact_revision").is_some_and(|it| it <= 0.0),
+            keys: mvcc("keys_total").and_then(|keys| keys.to_string().parse().ok()),
             open_files: metrics.get("process_open_fds").unwrap_or_default(),
             open_files_max: metrics.get("process_max_fds"),
             file_bytes: status.db_size.unsigned_abs(),

@@ -23,7 +23,7 @@ impl Observations {
             .or(listed.map(|it| it.name.as_str()))
             .filter(|name| !name.is_empty());
         let name = name.map_or("MEMBER".to_owned(), quote);
-        let text = "replace the member; the cluster loses no writes, and its old data is kept";
+        let text = "replace the member; the others lose no writes, and its old data is kept, but not merged";
         let step = match self.platform() {
             Some(platform) => {
                 Step::manual(format!("replace the member: {}", replace_advice(platform)))

@@ -327,7 +327,7 @@ impl Examination {
         if let Ok(connector) = &connector {
             let deadline = deadline.max(Instant::now() + self.patience / 5);
             let watch = Watch { connector, deadline, on_waiting: &|_| {}, waits_for_start: false };
-            self.seen.stray_endpoints = peers::query_unlisted(&watch, &mut members, &listed).await;
+            self.seen.api_endpoints = peers::query_unlisted(&watch, &mut members, &listed).await;
         }
         self.seen.unexamined.retain(|name| members.iter().all(|it| it.name != *name));
         self.seen.unexamined.dedup();

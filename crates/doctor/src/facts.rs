@@ -9,6 +9,7 @@ use crate::{
     live::{FaultKind, ListedMember, LiveFacts, MemberState},
     local::LocalMember,
     logs::LogFacts,
+    membership::ApiEndpoints,
     objects::ObjectFacts,
 };
 use etcd_schema::MemberId;
@@ -29,8 +30,7 @@ pub(crate) struct Observations {
     pub(crate) backups: Option<BackupFacts>,
     /// The names of members that a local member knows of, but that could not be queried.
     pub(crate) unexamined: Vec<String>,
-    /// The API server's endpoints at which no member responds.
-    pub(crate) stray_endpoints: Vec<String>,
+    pub(crate) api_endpoints: ApiEndpoints,
     /// Checks of the whole cluster that were not made, and why.
     pub(crate) unchecked: Vec<String>,
 }

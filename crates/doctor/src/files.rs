@@ -90,6 +90,7 @@ pub(crate) fn diagnose(seen: &Observations, findings: &mut Vec<Finding>) {
     for member in &seen.members {
         findings.extend(member.files.disks.iter().filter_map(|disk| disk.report(member)));
         findings.extend(member.files.owner.iter().map(|owner| owner.report(seen, member)));
+        findings.extend(locks::report_rival(member));
         findings.extend(locks::report(member, &member.files.holders));
         findings.extend(member.files.descriptors.map(|it| descriptors::report(member, it)));
     }

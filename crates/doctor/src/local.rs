@@ -37,6 +37,8 @@ pub(crate) struct LocalMember {
     /// `USER:GROUP` of the service.
     pub(crate) owner: Option<String>,
     pub(crate) service: Option<Service>,
+    /// Another service that starts the same member.
+    pub(crate) rival: Option<Service>,
     /// The distribution that runs it.
     pub(crate) platform: Option<Platform>,
     /// How the distribution's unit and its etcd are stopped.
@@ -192,6 +194,7 @@ impl LocalMember {
             wal_dir: etcd.wal_dir.clone(),
             owner: owner.or_else(|| etcd.service.as_ref().map(|_| ROOT.to_owned())),
             service: etcd.service.clone(),
+            rival: etcd.rival.clone(),
             version: etcd.version.clone(),
             client_tls: etcd.certificates.clone().unwrap_or_default(),
             tls_files: etcd.tls_files.clone(),
@@ -270,6 +273,7 @@ impl LocalMember {
             unmounted_dir: self.unmounted_dir.or(other.unmounted_dir),
             owner: self.owner.or(other.owner),
             service: self.service.or(other.service),
+            rival: self.rival.or(other.rival),
             platform: self.platform.or(other.platform),
             stop_command: self.stop_command.or(other.stop_command),
             version: self.version.or(other.version),

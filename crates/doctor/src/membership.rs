@@ -10,6 +10,16 @@ use crate::{
 use hosts::{discover::host_of_url, platform::replace_advice, quote};
 use std::collections::{BTreeMap, BTreeSet};
 
+/// The `--etcd-servers` of the API server on this host.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ApiEndpoints {
+    /// Whether any of them is a member.
+    pub(crate) has_member: bool,
+    /// Those that are no member, by whether anything responds there.
+    pub(crate) down: Vec<String>,
+    pub(crate) foreign: Vec<String>,
+}
+
 pub(crate) fn diagnose(seen: &Observations, findings: &mut Vec<Finding>) {
     for member in seen.members.iter().filter(|member| seen.is_reinitialised(member)) {
         let finding =
@@ -50,7 +60,7 @@ pub(crate) fn diagnose(seen: &Observations, findings: &mut Vec<Finding>) {
             findings.push(finding.evidence([describe(state), describe(reference)]).cure(cure));
         }
     }
-    findings.extend(report_stray_endpoints(seen));
+    findings.extend(report_api_endpoints(seen));
 }
 
 fn describe(state: &MemberState) -> String {
@@ -115,7 +125,8 @@ fn report_missing_members(seen: &Observations) -> Option<Finding> {
     let size = seen.listed_members().len();
     let (member, _) = seen.serving().max_by_key(|(member, _)| list_initial(member).len())?;
     let clusters = seen.backups.iter().flat_map(|backups| &backups.report.clusters);
-    let backed_up = clusters.map(|cluster| cluster.backed_up_members).max().unwrap_or(0);
+    let backed_up =
+        clusters.filter_map(|cluster| Some(cluster.backed_up.as_ref()?.members)).max().unwrap_or(0);
     let sources = [
         (list_initial(member).len(), format!("the --initial-cluster of {}", member.name), {
             format!("remove the former members from --initial-cluster in {}", member.settings())
@@ -134,15 +145,23 @@ fn report_missing_members(seen: &Observations) -> Option<Finding> {
     )
 }
 
-fn report_stray_endpoints(seen: &Observations) -> Option<Finding> {
-    let stray = Some(seen.stray_endpoints.join(", ")).filter(|urls| !urls.is_empty())?;
+/// Doctor cannot tell which of the endpoints has the right data, so it offers no replacement.
+fn report_api_endpoints(seen: &Observations) -> Option<Finding> {
+    let ApiEndpoints { has_member, down, foreign } = &seen.api_endpoints;
+    let down =
+        down.iter().map(|url| format!("nothing responds at {url}, and no member advertises it"));
+    let foreign = foreign.iter().map(|url| format!("{url} is not a member of this cluster"));
+    let evidence: Vec<_> = down.chain(foreign).collect();
     let urls = seen.listed_members().iter().filter_map(|listed| listed.client_urls.first());
     let urls = urls.map(String::as_str).collect::<Vec<_>>().join(",");
-    Some(
-        Finding::new(Cause::MembersDisagree, "the API server has an endpoint that is no member")
-            .evidence([format!("nothing responds at {stray}, and no member advertises it")])
-            .cure([Step::manual(format!("restart kube-apiserver with --etcd-servers={urls}"))]),
-    )
+    let (summary, condition) = match has_member {
+        true => ("the API server has an endpoint that is no member", ""),
+        false => ("the API server does not use this cluster", "unless that is intended, "),
+    };
+    let cure =
+        Step::manual(format!("{condition}restart kube-apiserver with --etcd-servers={urls}"));
+    (!evidence.is_empty())
+        .then(|| Finding::new(Cause::MembersDisagree, summary).evidence(evidence).cure([cure]))
 }
 
 /// The peer URLs in `--initial-cluster`, one for each member.

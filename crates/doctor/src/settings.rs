@@ -101,6 +101,10 @@ impl MemberFacts {
         let service = self.local.as_ref().and_then(|local| local.service.as_ref());
         match (self.source(), service) {
             (Some(source @ Source::Distribution(..)), _) => source.place().unwrap_or_default(),
+            // etcd then ignores all flags and variables.
+            (Some(Source::ConfigFile(file)), _) => {
+                format!("its config file {file} (as keys without the dashes)")
+            }
             (_, Some(Service::StaticPod(manifest))) => {
                 format!("the manifest {}", manifest.display())
             }

@@ -253,8 +253,13 @@ impl Doctor<'_> {
             let read = tokio::time::timeout(self.invocation.patience, backups.read_status()).await;
             let report = read.map_err(|_| "the repository did not respond in time")?;
             let report = report.map_err(|failure| describe(&failure))?;
-            let (command, backup_command) = (backups.command("status"), backups.backup_command());
-            Ok(BackupFacts { report, command, backup_command })
+            let (command, backup_command) = (backups.command("status"), backups.command("backup"));
+            Ok(BackupFacts {
+                report,
+                command,
+                backup_command,
+                is_configured: backups.is_configured(),
+            })
         };
         let (examination, status) =
             tokio::join!(Examination::run(&self.scope, &self.invocation, &on_waiting), status);
@@ -275,7 +280,7 @@ fn one_line(failure: &Failure) -> String {
 
 fn describe(failure: &Failure) -> String {
     let help = failure.help.iter().map(|help| format!("; {help}"));
-    one_line(failure) + &help.collect::<String>()
+    one_line(failure).replace("\n  ", " ") + &help.collect::<String>()
 }
 
 fn answer(context: &CommandContext) -> Result<(), Failure> {

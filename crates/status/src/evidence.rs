@@ -1,8 +1,8 @@
 //! Reads what a repository has of a cluster, and reduces it to the evidence for a verdict.
 
 use crate::{
-    DrillFacts, Expectations, Finding, FindingKind, LastBackup, LastDrill, PointSource,
-    RestorablePoint, backups, files, history, history_keys, keys,
+    BackedUpCluster, DrillFacts, Expectations, Finding, FindingKind, LastBackup, LastDrill,
+    PointSource, RestorablePoint, backups, files, history, history_keys, keys,
 };
 use advice::Advice;
 use jiff::Timestamp;
@@ -112,8 +112,8 @@ pub struct Evidence {
     pub fallen: Option<FallenRevision>,
     /// The peer URLs in the latest backup that lists several members.
     pub(crate) peer_urls: Vec<String>,
-    /// The number of members in the latest backup.
-    pub(crate) backed_up_members: usize,
+    /// The cluster as the latest backup shows it.
+    pub(crate) backed_up: Option<BackedUpCluster>,
     /// When a backup with the current recipients was last decrypted, on any host.
     pub(crate) last_decryption: Option<Timestamp>,
     /// Whether the last backup is unencrypted, or this host has its private key.
@@ -165,10 +165,7 @@ impl Evidence {
             stored_bytes: listing.stored_bytes(),
             fallen: listing.find_fall(&losses, now),
             peer_urls: list_peer_urls(listing),
-            backed_up_members: listing
-                .backups
-                .first()
-                .map_or(0, |it| it.manifest.etcd.members.len()),
+            backed_up: listing.backups.first().map(|it| BackedUpCluster::of(&it.manifest)),
             drill: drills.last_drill(),
             last_passed_drill: drills.last_passed.map(|id| id.started),
             since: find_start(facts),

@@ -74,7 +74,7 @@ pub fn judge(
         notes,
         fallen: evidence.fallen.clone(),
         peer_urls: evidence.peer_urls.clone(),
-        backed_up_members: evidence.backed_up_members,
+        backed_up: evidence.backed_up.clone(),
         ..ClusterStatus::new(Some(cluster.clone()), repository, attention)
     }
 }

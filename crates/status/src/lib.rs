@@ -42,6 +42,6 @@ pub use host::digest_host_files;
 pub use judge::judge;
 pub use read::{StatusOptions, StatusSource, read_status};
 pub use report::{
-    ClusterStatus, Finding, FindingKind, LastBackup, LastDrill, PointSource, RestorablePoint,
-    Severity, StatusReport, UnconfiguredCluster,
+    BackedUpCluster, ClusterStatus, Finding, FindingKind, LastBackup, LastDrill, PointSource,
+    RestorablePoint, Severity, StatusReport, UnconfiguredCluster,
 };

@@ -55,9 +55,28 @@ pub struct ClusterStatus {
     /// The peer URLs in the latest backup that lists several members.
     #[serde(skip)]
     pub peer_urls: Vec<String>,
-    /// The number of members in the latest backup.
+    /// The cluster as the latest backup shows it.
     #[serde(skip)]
-    pub backed_up_members: usize,
+    pub backed_up: Option<BackedUpCluster>,
+}
+
+/// What a running cluster can be compared with.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BackedUpCluster {
+    /// Its ID in hexadecimal, if a member reported it.
+    pub id: Option<String>,
+    /// The number of members.
+    pub members: usize,
+    /// The number of keys without a lease.
+    pub lasting_keys: u64,
+}
+
+impl BackedUpCluster {
+    pub(crate) fn of(manifest: &Manifest) -> Self {
+        let etcd = &manifest.etcd;
+        let (members, lasting_keys) = (etcd.members.len(), etcd.count_keys().lasting());
+        Self { id: etcd.cluster_id.clone(), members, lasting_keys }
+    }
 }
 
 /// A cluster that was not judged.
@@ -283,7 +302,7 @@ impl ClusterStatus {
             notes: Vec::new(),
             fallen: None,
             peer_urls: Vec::new(),
-            backed_up_members: 0,
+            backed_up: None,
         }
     }
 }

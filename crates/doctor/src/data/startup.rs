@@ -216,6 +216,10 @@ fn check_removal(seen: &Observations, member: &MemberFacts) -> Option<Fault> {
     if revisions.is_some_and(|(store, served)| store.revision > served) {
         return Some(Fault::Curable(finding.cure(seen.choose_data(member))));
     }
+    let added = seen.listed_members().iter().find(|it| it.name.is_empty() && member.is(it));
+    let finding = finding.evidence(added.map(|it| {
+        format!("it was added again as {}, but starts with its old ID instead of joining", it.id)
+    }));
     let step = Step::manual("if that was intended, disable its etcd; otherwise continue");
     Some(Fault::DataLost(finding.cure([step])))
 }

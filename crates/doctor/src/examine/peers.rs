@@ -4,6 +4,7 @@ use super::{add_response, listens_on};
 use crate::{
     facts::MemberFacts,
     live::{ListedMember, LiveFacts, Watch, address},
+    membership::ApiEndpoints,
 };
 use etcd_live::Endpoint;
 
@@ -28,14 +29,19 @@ fn list_initial(member: &MemberFacts) -> Vec<ListedMember> {
 }
 
 /// Queries the servers that the first member's host names, but its cluster does not list, and adds
-/// those that are meant to be in that cluster. Returns the API server's endpoints that are down.
+/// those that are meant to be in that cluster. Returns the API server's other endpoints.
 pub(super) async fn query_unlisted(
     watch: &Watch<'_>,
     members: &mut Vec<MemberFacts>,
     listed: &[ListedMember],
-) -> Vec<String> {
-    let Some(member) = members.first().filter(|it| it.is_serving()) else { return Vec::new() };
-    let Some((local, state)) = member.local.as_ref().zip(member.state()) else { return Vec::new() };
+) -> ApiEndpoints {
+    let Some((member, local, state)) = members
+        .first()
+        .filter(|member| member.is_serving())
+        .and_then(|member| Some((member, member.local.as_ref()?, member.state()?.clone())))
+    else {
+        return ApiEndpoints::default();
+    };
     // In a larger cluster, --initial-cluster often names members that were replaced long ago.
     let initial = list_initial(member).into_iter().filter(|_| state.members.len() == 1);
     let initial: Vec<_> = initial.filter_map(|peer| guess_client_url(member, &peer)).collect();
@@ -44,19 +50,22 @@ pub(super) async fn query_unlisted(
             listens_on(local, endpoint)
                 || listed.iter().any(|it| it.has_client_url(&endpoint.to_string()))
         });
-    let mut responses = watch.run(&unknown, Some(&initial)).await;
-    let stray = responses.iter().filter(|it| !it.is_discovered && it.state.is_none());
-    let stray = stray.filter(|it| it.has_failed()).map(|it| it.endpoint.clone()).collect();
-    // The address of a former member, or an API server that has its own etcd, means nothing.
-    let is_expected = |live: &LiveFacts| {
-        !live.is_discovered && !known.is_empty()
-            || initial.iter().any(|peer| Some(&*peer.name) == live.name())
-    };
-    responses.retain(|live| live.state.is_some() && is_expected(live));
-    for live in responses {
-        add_response(members, LiveFacts { is_discovered: true, ..live }, listed);
+    let mut api = ApiEndpoints { has_member: !known.is_empty(), ..ApiEndpoints::default() };
+    for live in watch.run(&unknown, Some(&initial)).await {
+        // The address of a former member may belong to any cluster by now.
+        let is_expected = initial.iter().any(|peer| Some(&*peer.name) == live.name())
+            || live.state.as_ref().is_some_and(|it| it.cluster_id == state.cluster_id);
+        match &live.state {
+            Some(_) if is_expected => {
+                api.has_member |= !live.is_discovered;
+                add_response(members, LiveFacts { is_discovered: true, ..live }, listed);
+            }
+            _ if live.is_discovered => {}
+            None if live.has_failed() => api.down.push(live.endpoint),
+            _ => api.foreign.push(live.endpoint),
+        }
     }
-    stray
+    api
 }
 
 /// Gives a peer without a client URL the member's own scheme and port, on the peer's host.

@@ -6,6 +6,7 @@ use crate::{
     finding::{Cause, Finding, Step},
     process::{OpenFile, Process, identify},
 };
+use hosts::{quote, spec::Service};
 use rustix::fs::{major, minor};
 use serde::{Deserialize, Serialize};
 use std::{fs, path::PathBuf};
@@ -65,6 +66,29 @@ pub(super) fn read(
     locks.sort_by_key(|it| (it.process.pid, it.file != database));
     locks.dedup_by_key(|it| it.process.pid);
     (false, locks)
+}
+
+/// Whichever of the two starts second fails again and again.
+pub(super) fn report_rival(member: &MemberFacts) -> Option<Finding> {
+    let local = member.local.as_ref()?;
+    let ((Service::Systemd(unit), Service::StaticPod(manifest))
+    | (Service::StaticPod(manifest), Service::Systemd(unit))) =
+        (local.service.as_ref()?, local.rival.as_ref()?)
+    else {
+        return None;
+    };
+    let manifest = manifest.display();
+    let disable = format!("systemctl disable --now {}", quote(unit));
+    Some(
+        Finding::about(member, Cause::DataLocked, "is started both by a unit and as a static pod")
+            .evidence([format!(
+                "the unit {unit} and {manifest} have the same name and data directory"
+            )])
+            .cure([
+                Step::run("to keep the pod, disable the unit", disable).on(member),
+                Step::manual(format!("or, to keep the unit, move {manifest} out of its directory")),
+            ]),
+    )
 }
 
 pub(super) fn report(member: &MemberFacts, holders: &[Holder]) -> Option<Finding> {

@@ -55,7 +55,7 @@ pub(super) const OUT_OF_MEMORY: &[&str] = &["out of memory", "cannot allocate me
     "OOMKilled", "Killed process"];
 
 pub(super) const MEMORY_CURE: &str = "raise its memory limit (MemoryMax=, LimitAS= or the container's), or free memory on its host; a large database and large range requests need the most";
-const FILES_CURE: &str = "raise its limit of open files (LimitNOFILE=65536 in a unit), and find the clients that hold many connections with `ss -tn`";
+const FILES_CURE: &str = "raise its limit of open files (LimitNOFILE=65536 in its unit, or in that of the container runtime), and find the clients that hold many connections with `ss -tn`";
 const LOOKUP: &[&str] = &["lookup ", "no such host", "failed to resolve \""];
 const LOOKUP_CURE: &str = "make the name resolve on its host: check DNS, /etc/resolv.conf and /etc/hosts, and the spelling in SETTINGS";
 const VERSION_CURE: &str =
@@ -107,7 +107,7 @@ pub(super) static EXITS: &[Message] = &[
         &["--initial-cluster", "in the initial cluster", "has duplicate url", "error setting up initial cluster"],
         "in SETTINGS, make --initial-cluster list each member once, and this one with its --name and --initial-advertise-peer-urls"),
     row(InvalidSettings, "has an https URL, but no certificate for it", &["KeyFile and CertFile", "TLS key/cert"],
-        "in SETTINGS, set --cert-file and --key-file for client URLs, and --peer-cert-file and --peer-key-file for peer URLs"),
+        "in SETTINGS, set --cert-file and --key-file for client URLs, and --peer-cert-file and --peer-key-file for peer URLs; in a config file, the keys are `cert-file` and `key-file` for both, below `client-transport-security` and `peer-transport-security`"),
     row(InvalidSettings, "has an invalid setting",
         &["verify flags", "verifying flags", "flag needs an", "bad flag syntax", "invalid value ", "invalid boolean ",
             "CompactionRetention", "auto-compaction-mode", "mutually exclusive", "cipher suite", "auth: invalid", "unexpected error setting up"],

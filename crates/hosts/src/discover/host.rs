@@ -86,6 +86,8 @@ pub struct HostEtcd {
     pub title: String,
     /// How it is started and stopped; none if only a process was found.
     pub service: Option<Service>,
+    /// A unit that also starts it, although it has a static pod, or the reverse.
+    pub rival: Option<Service>,
     /// All its settings.
     pub config: EtcdConfig,
     /// Its data directory; none if the host has it in no directory.

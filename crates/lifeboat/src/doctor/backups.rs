@@ -86,8 +86,9 @@ impl Backups {
         flags.join(" ")
     }
 
-    pub(super) fn backup_command(&self) -> Option<String> {
-        self.repository.repo.is_some().then(|| self.command("backup"))
+    /// Whether the repository, too, comes from the config file.
+    pub(super) fn is_configured(&self) -> bool {
+        self.repository.repo.is_none()
     }
 
     /// A command with the flags that select this cluster's backups.

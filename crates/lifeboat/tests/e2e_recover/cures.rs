@@ -49,7 +49,9 @@ impl Case {
             self.prepare(&hosts, host, &cluster);
         }
         let client = cluster.client();
-        client.write_sample();
+        for number in 0..20 {
+            client.put(&format!("key/{number}"), "value");
+        }
         let keys = read_keys(&client, 0);
         let host = hosts.last().unwrap();
         run_script(host, self.fault).ok();
@@ -102,12 +104,13 @@ impl Case {
     fn prepare(&self, hosts: &Hosts, host: &Host, cluster: &EtcdOnHosts) {
         host.install_lifeboat();
         let read = |file| std::fs::read_to_string(file).unwrap();
-        host.write_script("/root/agent", &read(hosts.lifeboat_launcher()));
-        host.write("/root/.ssh/id_ed25519", read(hosts.ssh_key()));
-        host.write("/root/.ssh/known_hosts", read(hosts.known_hosts()));
-        host.write("/root/faults.sh", include_str!("cures/faults.sh"));
+        host.write_script("/srv/agent", &read(hosts.lifeboat_launcher()));
+        host.write("/srv/id", read(hosts.ssh_key()));
+        host.write("/etc/ssh/ssh_config.d/id.conf", "IdentityFile /srv/id\n");
+        host.write("/etc/ssh/ssh_known_hosts", read(hosts.known_hosts()));
+        host.write("/srv/faults.sh", include_str!("cures/faults.sh"));
         let etcdctl = cluster.etcdctl_on_host();
-        host.ssh(&format!("chmod 600 .ssh/id_ed25519 && ln -s {etcdctl} /usr/local/bin"));
+        host.ssh(&format!("chmod 600 /srv/id && ln -s {etcdctl} /usr/local/bin"));
         if self.security == Security::Tls {
             let day = |days: i64| {
                 let time = Timestamp::now() + SignedDuration::from_hours(days * 24);
@@ -121,7 +124,7 @@ impl Case {
             ] {
                 let (extensions, period) = (format!("{usage}{address}"), [&*day(-300), &*day(end)]);
                 let issued = cluster.certificates().issue(host.name(), "ca", &extensions, period);
-                host.write(&format!("/root/{file}.pem"), issued);
+                host.write(&format!("/srv/{file}.pem"), issued);
             }
         }
     }
@@ -134,7 +137,7 @@ fn read_keys(client: &Client, index: usize) -> Vec<(Value, Value)> {
 }
 
 fn run_script(host: &Host, script: &str) -> Run {
-    host.try_ssh(&format!("set -e; . /root/faults.sh\n{script}"))
+    host.try_ssh(&format!("set -e; . /srv/faults.sh\n{script}"))
 }
 
 /// Skips the prompts. With a script as the agent, the large test binary is not sent to the hosts.
@@ -145,7 +148,7 @@ fn run_printed(host: &Host, command: &str) {
         let run = host.try_ssh(&format!("{command} --yes"));
         assert!(run.stdout.contains("Fixed: "), "{run}");
     } else if command.starts_with("lifeboat recover") {
-        eprintln!("{}", host.ssh(&format!("{command} --yes --agent /root/agent")));
+        eprintln!("{}", host.ssh(&format!("{command} --yes --agent /srv/agent")));
     } else {
         host.ssh(command);
     }

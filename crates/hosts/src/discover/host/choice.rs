@@ -58,14 +58,17 @@ impl HostReport {
         let is_pod = |etcd: &HostEtcd| matches!(etcd.service, Some(Service::StaticPod(_)));
         let mut seen: Vec<HostEtcd> = Vec::new();
         for etcd in etcds {
-            let is_same = |other: &&HostEtcd| {
+            let is_same = |other: &&mut HostEtcd| {
                 other.data_dir == etcd.data_dir && other.config.name() == etcd.config.name()
             };
-            match seen.iter().find(is_same) {
+            match seen.iter_mut().find(is_same) {
                 None => seen.push(etcd),
                 Some(first) if is_pod(first) && is_pod(&etcd) => {
                     let (host, of) = (self.host.clone(), first.title.clone());
                     self.findings.push(Finding::ManifestCopy { host, copy: etcd.title, of });
+                }
+                Some(first) if is_pod(first) != is_pod(&etcd) && first.enabled && etcd.enabled => {
+                    first.rival = etcd.service;
                 }
                 Some(_) => {}
             }

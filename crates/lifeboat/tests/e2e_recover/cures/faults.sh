@@ -1,6 +1,6 @@
 # shellcheck shell=bash
 # Functions that create faults on a test host, and that carry out the manual steps of cures.
-[ "$(systemd-detect-virt --container)" = systemd-nspawn ] && [ -e /root/faults.sh ] || exit 1
+[ "$(systemd-detect-virt --container)" = systemd-nspawn ] && [ -e /srv/faults.sh ] || exit 1
 
 data=/var/lib/etcd/data settings=/etc/default/etcd drop_in=/etc/systemd/system/etcd.service.d/z.conf
 name=m$(hostname | tr -d h)
@@ -8,7 +8,7 @@ address=$(ip -4 -o address show eth0 | awk '{ sub("/.*", "", $4); print $4; exit
 
 address_of() { echo "${address%.*}.1$1"; }
 # on N SCRIPT: runs the script on host N.
-on() { ssh -n "$(address_of "$1")" "set -e; . /root/faults.sh; $2"; }
+on() { ssh -n "$(address_of "$1")" "set -e; . /srv/faults.sh; $2"; }
 # on_all SCRIPT: runs it on the hosts before this one, then here.
 on_all() { for n in $(seq "${name#m}"); do on "$n" "$1"; done; }
 
@@ -36,7 +36,7 @@ set_variable() { unset_variable "$1"; echo "ETCD_$1=$2" >>"$settings"; }
 set_unit() { mkdir -p "${drop_in%/*}"; printf '%s\n' '[Service]' "$@" >"$drop_in"; systemctl daemon-reload; }
 install_etcd() { set_unit ExecStart= "ExecStart=/opt/etcd-$1/etcd ${2:-}"; }
 
-use_certificate() { cp -n /etc/etcd/pki/server.pem /root/good.pem; cp "/root/$1.pem" /etc/etcd/pki/server.pem; }
+use_certificate() { cp -n /etc/etcd/pki/server.pem /srv/good.pem; cp "/srv/$1.pem" /etc/etcd/pki/server.pem; }
 
 # Gives the member an address that its host does not have, so the real one is its new address.
 move_away() {
@@ -46,11 +46,11 @@ move_away() {
   sed -i "s#/$address:#/$old:#g" "$settings"
 }
 
-# Restores /root/s.db with etcd's default name and IDs.
+# Restores /srv/s.db with etcd's default name and IDs.
 restore_with_defaults() {
   stop
   rm -r "$data"
-  /opt/etcd-3.7/etcdutl snapshot restore /root/s.db --data-dir "$data"
+  /opt/etcd-3.7/etcdutl snapshot restore /srv/s.db --data-dir "$data"
   chown -R etcd:etcd "$data"
 }
 
@@ -63,10 +63,8 @@ put_large() {
 database_size() { etcdctl endpoint status -w json | grep -oP '"dbSize":\K[0-9]+'; }
 set_quota() { on_all "set_variable QUOTA_BACKEND_BYTES $1; restart"; serves; }
 
-# run_pod VOLUMES: a stand-in for the kubelet. Unless the manifest mounts the data directory, etcd
-# gets an empty one that ends with it.
-run_pod() {
-  local flags
+# write_manifest VOLUMES: a static pod with the unit's settings. Sets $flags.
+write_manifest() {
   flags=$(sed -E 's/^ETCD_([^=]*)="?([^"]*)"?/--\L\1\E=\2/; s/_/-/g' "$settings")
   mkdir -p /etc/kubernetes/manifests "$data"
   cat >/etc/kubernetes/manifests/etcd.yaml <<EOF
@@ -79,6 +77,12 @@ spec:
     volumeMounts: [${1:+{mountPath: $data, name: data\}}]
   volumes: [${1:+{name: data, hostPath: {path: $data\}\}}]
 EOF
+}
+
+# run_pod VOLUMES: a stand-in for the kubelet. Unless the manifest mounts the data directory, etcd
+# gets an empty one that ends with it.
+run_pod() {
+  write_manifest "$1"
   systemctl stop pod 2>/dev/null || true
   # shellcheck disable=SC2086 # one flag on each line
   systemd-run --collect --unit=pod --property="TemporaryFileSystem=$([ -n "$1" ] || echo "$data")" \
@@ -88,11 +92,11 @@ EOF
 
 # Moves the member into a pod without a volume, with its keys.
 move_to_pod() {
-  etcdctl get '' --prefix -w json >/root/keys.json
+  etcdctl get '' --prefix -w json >/srv/keys.json
   systemctl mask --now etcd
   rm -r "$data" /etc/systemd/system/etcd.service.d
   run_pod ''
-  grep -oE '"key":"[^}]*' /root/keys.json | sed -E 's/,"lease":[0-9]+//' | while read -r pair; do
+  grep -oE '"key":"[^}]*' /srv/keys.json | sed -E 's/,"lease":[0-9]+//' | while read -r pair; do
     curl -fsS -o /dev/null -d "{$pair}" http://127.0.0.1:2379/v3/kv/put
   done
 }

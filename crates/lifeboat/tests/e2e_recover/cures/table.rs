@@ -59,7 +59,7 @@ cures! {
         ..TWO
     };
     sample members_restored_apart: OtherCluster => Case {
-        fault: "on_all 'etcdctl snapshot save /root/s.db'; on_all restore_with_defaults; on_all 'start; serves'",
+        fault: "on_all 'etcdctl snapshot save /srv/s.db'; on_all restore_with_defaults; on_all 'start; serves'",
         by_hand: &[("stop etcd on the host of m1", "on 1 stop"), ("stop etcd on the host of m2", "on 2 stop")],
         ..THREE
     };
@@ -233,7 +233,7 @@ cures! {
         ..ONE
     };
     all database_was_never_compacted: NeverCompacted => Case {
-        fault: "set_quota 20000000; put_large 12; for n in $(seq 5000); do echo \"url=127.0.0.1:2379/v3/kv/put\"; done |
+        fault: "set_quota 20000000; put_large 12; for n in $(seq 400); do echo \"url=127.0.0.1:2379/v3/kv/put\"; done |
                 curl -fsS -K - -d '{\"key\":\"YQ==\"}' >/dev/null",
         // The advice is an hour, which the test cannot wait for.
         by_hand: &[("`ETCD_AUTO_COMPACTION_RETENTION=1h`", "set_variable AUTO_COMPACTION_RETENTION 1s; restart
@@ -261,8 +261,22 @@ cures! {
         by_hand: &[("restart kube-apiserver with --etcd-servers=http", "set_api_server http://$address:2379")],
         ..ONE
     };
+    all api_server_also_uses_another_cluster: MembersDisagree => Case {
+        fault: "systemd-run /opt/etcd-3.7/etcd --data-dir /other --listen-peer-urls http://127.0.0.1:12380 \\
+                  --listen-client-urls http://$address:12379 --advertise-client-urls http://$address:12379
+                retry etcdctl --endpoints $address:12379 put a b
+                set_api_server http://$address:2379,http://$address:12379",
+        by_hand: &[("restart kube-apiserver with --etcd-servers=http", "set_api_server http://$address:2379")],
+        ..ONE
+    };
+    all unit_and_pod_start_one_member: DataLocked => Case {
+        fault: "write_manifest with-volume",
+        // The kubelet then starts the pod.
+        by_hand: &[("or, to keep the unit", "run_pod with-volume")],
+        ..ONE
+    };
     all restore_left_the_default_peer_url: MembersDisagree => Case {
-        fault: "etcdctl snapshot save /root/s.db; restore_with_defaults; start; serves",
+        fault: "etcdctl snapshot save /srv/s.db; restore_with_defaults; start; serves",
         ..ONE
     };
 }
