@@ -91,7 +91,10 @@ impl Observations {
             true => self.recover_on(self.members.iter(), &from),
             false => self.recover_command("run", &from),
         };
-        let steps = running.map(MemberFacts::stop).chain([Step::run(text, command)]);
+        let is_pod =
+            self.members.iter().any(|it| matches!(it.service(), Some(Service::StaticPod(_))));
+        let stop = if is_pod { MemberFacts::stop_keeping_manifest } else { MemberFacts::stop };
+        let steps = running.map(stop).chain([Step::run(text, command)]);
         steps.map(|step| step.prefixed(condition)).collect()
     }
 
@@ -256,6 +259,16 @@ impl MemberFacts {
         }
     }
 
+    /// Stops a static pod for `recover`, which needs its manifest, and restarts the kubelet.
+    fn stop_keeping_manifest(&self) -> Step {
+        let stop = "systemctl stop kubelet && crictl ps -q --name '^etcd$' | xargs -r crictl stop";
+        let host = self.host.clone().or_else(|| self.local.is_none().then(|| self.name.clone()));
+        Step {
+            host,
+            ..Step::run("stop the kubelet and etcd, and leave the manifest in place", stop)
+        }
+    }
+
     fn service(&self) -> Option<&Service> {
         self.local.as_ref()?.service.as_ref()
     }
@@ -284,6 +297,18 @@ mod tests {
             seen(Some(Platform::Talos)).restore_cluster().command.unwrap(),
             "lifeboat recover plan --platform talos --backup REPOSITORY_OR_FILE --discover HOST,HOST,HOST"
         );
+    }
+
+    #[test]
+    fn a_rebuild_leaves_the_manifests_of_static_pods_in_place() {
+        let mut seen = Observations { cluster_file: None, ..Observations::healthy(2) };
+        seen.members[0].local.as_mut().unwrap().service =
+            Some(Service::StaticPod("/e.yaml".into()));
+        seen.members[1].local = None;
+        let steps = seen.rebuild_running("m1", "");
+        let hosts: Vec<_> = steps.iter().map(|step| step.host.as_deref()).collect();
+        assert_eq!(hosts, [None, Some("m2"), None]);
+        assert!(steps[1].command.as_ref().unwrap().contains("crictl stop"));
     }
 
     #[test]
