@@ -37,18 +37,22 @@ fn report_unmounted(seen: &Observations, member: &MemberFacts, dir: &Path) -> Fi
     ));
     let finding = Finding::about(member, Cause::DataOutsideVolume, "keeps its data in no volume")
         .evidence(evidence);
-    let ([own], Some(live)) = (seen.listed_members(), member.live.as_ref()) else {
+    let file = format!("etcd-{}.db", seen.now.as_second());
+    let save = member.live.as_ref().filter(|live| live.is_serving()).map(|live| {
+        let save = format!("lifeboat snapshot save {file} {}", live.client_flags);
+        Step::run("stop its clients, and save the data that the restart will delete", save)
+            .on(member)
+    });
+    let [own] = seen.listed_members() else {
+        let mount = mount.prefixed("change one member at a time, each after all serve again: ");
         // etcd panics if it returns without its entries, and gets new data only as a new member.
         let replace = seen.replace_member(member).into_iter();
         let replace = replace.map(|step| step.prefixed("if it does not serve then: "));
-        return finding.cure([mount, member.start()]).cure(replace);
+        return finding.cure(save).cure([mount, member.start()]).cure(replace);
     };
-    if !member.is_serving() {
+    if save.is_none() {
         return finding.cure([mount, member.start()]);
     }
-    let file = format!("etcd-{}.db", seen.now.as_second());
-    let save = format!("lifeboat snapshot save {file} {}", live.client_flags);
-    let save = Step::run("stop its clients, and save the data that the restart will delete", save);
     let cluster: Vec<_> = own.peer_urls.iter().map(|url| format!("{}={url}", own.name)).collect();
     let restore = format!(
         "lifeboat restore {file} --name {} --initial-cluster {} --data-dir {shown}",
@@ -56,7 +60,7 @@ fn report_unmounted(seen: &Observations, member: &MemberFacts, dir: &Path) -> Fi
         quote(&cluster.join(","))
     );
     let restore = (!has_data).then(|| Step::run("restore it on the host", restore).on(member));
-    finding.cure([save.on(member)]).cure(restore).cure([mount, member.start()])
+    finding.cure(save).cure(restore).cure([mount, member.start()])
 }
 
 #[cfg(test)]
@@ -67,9 +71,11 @@ mod tests {
     fn data_outside_a_volume_is_saved_before_the_restart() {
         let save = "lifeboat snapshot save etcd-0.db --endpoints m1";
         let restore = "lifeboat restore etcd-0.db --name m1 --initial-cluster m1=https://m1.test:2380 --data-dir /d";
-        for (size, has_data, commands) in
-            [(1, false, &[save, restore][..]), (1, true, &[save]), (3, false, &[REPLACE_M3])]
-        {
+        for (size, has_data, commands) in [
+            (1, false, &[save, restore][..]),
+            (1, true, &[save]),
+            (3, false, &[&save.replace("m1", "m3"), REPLACE_M3]),
+        ] {
             let mut seen = Observations::healthy(size);
             let member = seen.members.last_mut().unwrap();
             member.local.as_mut().unwrap().unmounted_dir = Some("/d".into());
