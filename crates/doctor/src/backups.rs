@@ -117,7 +117,7 @@ fn report_difference(seen: &Observations, status: &ClusterStatus) -> Option<Find
 }
 
 /// With a cluster file, the connection flags are those of a host, so no command is given.
-fn back_up(seen: &Observations, text: &str) -> Step {
+pub(crate) fn back_up(seen: &Observations, text: &str) -> Step {
     let live = seen.serving().find_map(|(member, _)| member.live.as_ref());
     match seen.backups.as_ref().zip(live).filter(|_| seen.cluster_file.is_none()) {
         Some((backups, _)) if backups.is_configured => Step::run(text, &backups.backup_command),

@@ -13,6 +13,18 @@ use hosts::{
 };
 use std::collections::BTreeSet;
 
+impl ListedMember {
+    /// A `lifeboat restore` of `source` for a cluster of only this member.
+    pub(crate) fn restore_command(&self, source: &str, quoted_dir: &str) -> String {
+        let urls: Vec<_> =
+            self.peer_urls.iter().map(|url| format!("{}={url}", self.name)).collect();
+        let (name, cluster) = (quote(&self.name), quote(&urls.join(",")));
+        format!(
+            "lifeboat restore {source} --name {name} --initial-cluster {cluster} --data-dir {quoted_dir}"
+        )
+    }
+}
+
 impl Observations {
     /// Gives the member new data. That needs the quorum of the others.
     pub(crate) fn replace_member(&self, member: &MemberFacts) -> Vec<Step> {

@@ -178,7 +178,7 @@ pub(crate) fn read(member: &mut MemberFacts) {
 /// On tmpfs, reading a hole of a mapped file takes space, and kills the process if there is none.
 /// An overlay does not show whether it writes to one.
 fn is_full_tmpfs(directory: &Path) -> bool {
-    const TMPFS_AND_OVERLAY: [rustix::fs::FsWord; 2] = [0x0102_1994, 0x794c_7630];
+    const TMPFS_AND_OVERLAY: [rustix::fs::FsWord; 2] = [crate::files::TMPFS, 0x794c_7630];
     let stats = rustix::fs::statfs(directory);
     stats.is_ok_and(|it| {
         TMPFS_AND_OVERLAY.contains(&it.f_type) && it.f_blocks > 0 && it.f_bavail < 256

@@ -4,7 +4,7 @@ use crate::{
     facts::{MemberFacts, Observations},
     finding::{Cause, Finding, Step},
 };
-use hosts::{quote, quote_path};
+use hosts::quote_path;
 use std::path::Path;
 
 pub(crate) fn diagnose(seen: &Observations, findings: &mut Vec<Finding>) {
@@ -53,12 +53,7 @@ fn report_unmounted(seen: &Observations, member: &MemberFacts, dir: &Path) -> Fi
     if save.is_none() {
         return finding.cure([mount, member.start()]);
     }
-    let cluster: Vec<_> = own.peer_urls.iter().map(|url| format!("{}={url}", own.name)).collect();
-    let restore = format!(
-        "lifeboat restore {file} --name {} --initial-cluster {} --data-dir {shown}",
-        quote(&own.name),
-        quote(&cluster.join(","))
-    );
+    let restore = own.restore_command(&file, &shown);
     let restore = (!has_data).then(|| Step::run("restore it on the host", restore).on(member));
     finding.cure(save).cure(restore).cure([mount, member.start()])
 }

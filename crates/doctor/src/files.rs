@@ -6,6 +6,7 @@ mod owner;
 mod space;
 
 pub(crate) use owner::OwnerFix;
+pub(crate) use space::TMPFS;
 
 use crate::{
     facts::{MemberFacts, Observations},

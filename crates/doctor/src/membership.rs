@@ -2,6 +2,7 @@
 //! backups must agree on who belongs to it.
 
 use crate::{
+    backups::back_up,
     diagnosis::is_explained,
     facts::{MemberFacts, Observations},
     finding::{Cause, Finding, Step},
@@ -127,21 +128,19 @@ fn report_missing_members(seen: &Observations) -> Option<Finding> {
     let clusters = seen.backups.iter().flat_map(|backups| &backups.report.clusters);
     let backed_up =
         clusters.filter_map(|cluster| Some(cluster.backed_up.as_ref()?.members)).max().unwrap_or(0);
+    let remove =
+        format!("remove the former members from --initial-cluster in {}", member.settings());
+    let initial = format!("the --initial-cluster of {}", member.name);
     let sources = [
-        (list_initial(member).len(), format!("the --initial-cluster of {}", member.name), {
-            format!("remove the former members from --initial-cluster in {}", member.settings())
-        }),
-        (backed_up, "the last backup".to_owned(), "take a backup".to_owned()),
+        (list_initial(member).len(), initial, Step::manual(remove)),
+        (backed_up, "the last backup".to_owned(), back_up(seen, "take a backup")),
     ];
     let (count, source, confirm) = sources.into_iter().find(|(count, ..)| size * 2 < *count)?;
     let check = "run `lifeboat doctor` on the other hosts; if etcd serves there, the cluster is split, so pass a cluster file with all hosts";
     Some(
         Finding::new(Cause::MembersDisagree, "the cluster has fewer members than expected")
             .evidence([format!("it lists {size}, but {source} lists {count}")])
-            .cure([
-                Step::manual(check),
-                Step::manual(format!("if they are gone for good, {confirm}")),
-            ]),
+            .cure([Step::manual(check), confirm.prefixed("if they are gone for good, ")]),
     )
 }
 
@@ -164,11 +163,14 @@ fn report_api_endpoints(seen: &Observations) -> Option<Finding> {
         .then(|| Finding::new(Cause::MembersDisagree, summary).evidence(evidence).cure([cure]))
 }
 
-/// The peer URLs in `--initial-cluster`, one for each member.
-fn list_initial(member: &MemberFacts) -> Vec<&String> {
-    let pairs = member.local.iter().flat_map(|local| &local.initial_cluster);
-    let by_name: BTreeMap<_, _> = pairs.map(|(name, url)| (name, url)).collect();
-    by_name.into_values().collect()
+/// The members in `--initial-cluster`, which repeats a name for each of its peer URLs.
+pub(crate) fn list_initial(member: &MemberFacts) -> Vec<ListedMember> {
+    let mut members = BTreeMap::<_, ListedMember>::new();
+    for (name, url) in member.local.iter().flat_map(|local| &local.initial_cluster) {
+        let named = || ListedMember { name: name.clone(), ..ListedMember::default() };
+        members.entry(name).or_insert_with(named).peer_urls.push(url.clone());
+    }
+    members.into_values().collect()
 }
 
 /// Offers a replacement before any restore, if a member that lists only itself may belong to a
@@ -201,7 +203,7 @@ pub(crate) fn prefer_replacement(seen: &Observations, findings: &mut [Finding]) 
 fn find_peers(seen: &Observations, member: &MemberFacts) -> Option<(&'static str, Vec<String>)> {
     let clusters = seen.backups.iter().flat_map(|backups| &backups.report.clusters);
     let backed_up = list_hosts(clusters.flat_map(|cluster| &cluster.peer_urls));
-    let initial = list_hosts(list_initial(member).into_iter());
+    let initial = list_hosts(list_initial(member).iter().filter_map(|it| it.peer_urls.last()));
     if backed_up.len() > 1 {
         Some(("a backup lists other members", backed_up))
     } else if initial.len() > 1 {

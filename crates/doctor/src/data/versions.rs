@@ -90,14 +90,8 @@ fn convert(seen: &Observations, member: &MemberFacts, minor: u32, loss: &str) ->
     let stamp = seen.now.as_second();
     let (new, kept) = (format!("lifeboat-restore-{stamp}"), format!("member.before-{stamp}"));
     let (current, restored) = (path("member"), path(&format!("{new}/member")));
-    let cluster: Vec<_> = own.peer_urls.iter().map(|url| format!("{}={url}", own.name)).collect();
-    let restore = format!(
-        "lifeboat restore --from-data-dir {} --target-version 3.{minor} --name {} --initial-cluster {} --data-dir {}",
-        quote(&dir),
-        quote(&own.name),
-        quote(&cluster.join(",")),
-        path(&new),
-    );
+    let source = format!("--from-data-dir {} --target-version 3.{minor}", quote(&dir));
+    let restore = own.restore_command(&source, &path(&new));
     let swap = format!(
         "chown -R --reference={current} {restored} && mv {current} {} && mv {restored} {current} && rmdir {}",
         path(&kept),

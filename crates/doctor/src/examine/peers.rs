@@ -4,7 +4,7 @@ use super::{add_response, listens_on};
 use crate::{
     facts::MemberFacts,
     live::{ListedMember, LiveFacts, Watch, address},
-    membership::ApiEndpoints,
+    membership::{ApiEndpoints, list_initial},
 };
 use etcd_live::Endpoint;
 
@@ -16,16 +16,6 @@ pub(super) fn list(member: &MemberFacts) -> Vec<ListedMember> {
     }
     peers.retain(|it| it.name != member.name);
     peers
-}
-
-fn list_initial(member: &MemberFacts) -> Vec<ListedMember> {
-    let pairs = member.local.iter().flat_map(|local| &local.initial_cluster);
-    let entry = |(name, url): &(String, String)| ListedMember {
-        name: name.clone(),
-        peer_urls: vec![url.clone()],
-        ..ListedMember::default()
-    };
-    pairs.map(entry).collect()
 }
 
 /// Queries the servers that the first member's host names, but its cluster does not list, and adds

@@ -23,8 +23,9 @@ const SEGMENT_BYTES: u64 = 64_000_000;
 const RESERVE_BYTES: u64 = 4 * SEGMENT_BYTES;
 const INODES_MIN: u64 = 4;
 const RESERVE_INODES: u64 = 100;
+pub(crate) const TMPFS: FsWord = 0x0102_1994;
 /// The magic numbers of tmpfs and ramfs.
-const MEMORY: [FsWord; 2] = [0x0102_1994, 0x8584_58f6];
+const MEMORY: [FsWord; 2] = [TMPFS, 0x8584_58f6];
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Disk {
