@@ -7,7 +7,7 @@
 //! * A script travels on standard input, so that no list of processes shows it; the commands that receive files name only their paths.
 
 use crate::{
-    shell::{EXTEND_PATH, WAITING, quote},
+    shell::quote,
     spec::{ClusterSpec, HostSpec, ResolvedHost, SshSettings},
 };
 use rustix::{
@@ -23,10 +23,10 @@ use std::{
     },
     path::Path,
     process::{ExitStatus, Output, Stdio},
+    sync::{Arc, Mutex, MutexGuard},
     time::Duration,
 };
 use tokio::{
-    io::{AsyncBufReadExt, AsyncRead, AsyncWriteExt, BufReader},
     process::{Child, Command},
     time::{Instant, timeout},
 };
@@ -49,10 +49,12 @@ const TICK: Duration = Duration::from_millis(200);
 
 mod error;
 mod local;
+mod shell;
 mod temporary;
 
 pub use error::HostError;
 pub use local::is_this_machine;
+use shell::Shell;
 pub use temporary::TemporaryAgents;
 
 /// The ssh connections of this process, which all commands to a host share. They are closed on drop.
@@ -72,6 +74,8 @@ pub struct RemoteHost {
     arguments: Vec<String>,
     sudo: bool,
     is_local: bool,
+    /// The session of the last script, for the next one.
+    idle_shell: Arc<Mutex<Option<Shell>>>,
 }
 
 impl SshConnections {
@@ -123,6 +127,7 @@ impl SshConnections {
             arguments,
             sudo,
             is_local: host.is_local(),
+            idle_shell: Arc::default(),
         }
     }
 }
@@ -198,23 +203,17 @@ impl RemoteHost {
         seconds: u64,
         on_wait: &(dyn Fn(&str) + Send + Sync),
     ) -> Result<String, HostError> {
-        let line = with_root_rights("sh -s", self.sudo);
-        let mut child = self.spawn_ssh(&line, Stdio::piped(), Stdio::piped())?;
-        let mut stdin = child.stdin.take().expect("it was asked for");
-        let text = format!("{EXTEND_PATH}{text}");
-        let sending = tokio::spawn(async move {
-            // If it cannot be sent, ssh fails and says why.
-            let _ = stdin.write_all(text.as_bytes()).await;
-        });
-        let stdout = child.stdout.take().expect("it was asked for");
-        let working = async { tokio::join!(read_lines(stdout, on_wait), child.wait_with_output()) };
-        let ended = timeout(Duration::from_secs(seconds), working).await;
-        sending.abort();
-        let silent = || HostError::Silent { label: self.label.clone(), seconds };
-        let (printed, output) = ended.map_err(|_| silent())?;
-        let output = output.map_err(HostError::NoSsh)?;
-        self.check_status(output.status, &output.stderr)?;
-        printed.map_err(HostError::NoSsh)
+        let idle = self.idle_shell().take().and_then(|mut it| it.is_open().then_some(it));
+        let mut shell = idle.map_or_else(|| Shell::open(self), Ok).map_err(HostError::NoSsh)?;
+        let limit = Duration::from_secs(seconds);
+        let ended = timeout(limit, shell.run(self, text, on_wait)).await;
+        let answer = ended.map_err(|_| self.silent_for(limit))??;
+        *self.idle_shell() = Some(shell);
+        Ok(answer)
+    }
+
+    fn idle_shell(&self) -> MutexGuard<'_, Option<Shell>> {
+        self.idle_shell.lock().expect("nothing panics under this lock")
     }
 
     /// Runs `command` with a file as its standard input, and returns what it printed. ssh reads the file itself, and the file's offset shows
@@ -272,21 +271,19 @@ impl RemoteHost {
     }
 
     fn spawn_ssh(&self, line: &str, stdin: Stdio, stdout: Stdio) -> Result<Child, HostError> {
+        let mut command = self.ssh_command(line);
+        command.stdin(stdin).stdout(stdout).kill_on_drop(true).spawn().map_err(HostError::NoSsh)
+    }
+
+    fn ssh_command(&self, line: &str) -> Command {
         let mut command = Command::new("ssh");
         command.args(&self.arguments).arg("--").arg(&self.destination);
         if self.is_local {
             command = local::shell();
         }
+        // Ctrl-C reaches all programs of the terminal's foreground group. In a group of its own, ssh goes on until we end it.
+        command.arg(line).stderr(Stdio::piped()).process_group(0);
         command
-            .arg(line)
-            .stdin(stdin)
-            .stdout(stdout)
-            .stderr(Stdio::piped())
-            // Ctrl-C reaches all programs of the terminal's foreground group. In a group of its own, ssh goes on until we end it.
-            .process_group(0)
-            .kill_on_drop(true)
-            .spawn()
-            .map_err(HostError::NoSsh)
     }
 
     fn check_status(&self, status: ExitStatus, stderr: &[u8]) -> Result<(), HostError> {
@@ -312,25 +309,6 @@ impl RemoteHost {
                 let status = format!("killed by signal {}", signal.unwrap_or_default());
                 Err(HostError::Failed { label, status, code: None, stderr })
             }
-        }
-    }
-}
-
-/// Reads what a script prints. Lines that say what it waits for are reported at once, and are no part of its answer.
-async fn read_lines(
-    printed: impl AsyncRead + Unpin,
-    on_wait: &(dyn Fn(&str) + Send + Sync),
-) -> io::Result<String> {
-    let (mut printed, mut answer) = (BufReader::new(printed), String::new());
-    loop {
-        let mut line = Vec::new();
-        if printed.read_until(b'\n', &mut line).await? == 0 {
-            return Ok(answer);
-        }
-        let line = String::from_utf8_lossy(&line);
-        match line.strip_prefix(WAITING) {
-            Some(what) => on_wait(&format!("waiting for {}", what.trim())),
-            None => answer += &line,
         }
     }
 }
@@ -498,16 +476,6 @@ hosts: [{host: h, member: {name: m1, peer-urls: ['http://h:2380']}}]";
         }
         let other = failed("sudo: unable to resolve host h\nmv: cannot stat '/a'").unwrap_err();
         assert!(matches!(other, HostError::Failed { .. }), "{other}");
-    }
-
-    #[tokio::test]
-    async fn what_a_script_waits_for_is_told_and_is_no_part_of_its_answer() {
-        let printed = format!("a\n{WAITING} etcd to stop, 10 s of 150 s\nb");
-        let told = std::sync::Mutex::new(Vec::new());
-        let on_wait = |what: &str| told.lock().unwrap().push(what.to_owned());
-        let answer = read_lines(printed.as_bytes(), &on_wait).await.unwrap();
-        assert_eq!(answer, "a\nb");
-        assert_eq!(told.into_inner().unwrap(), ["waiting for etcd to stop, 10 s of 150 s"]);
     }
 
     #[test]

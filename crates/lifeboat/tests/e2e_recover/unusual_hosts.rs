@@ -49,6 +49,20 @@ fn a_host_with_busybox_and_an_owner_without_a_name_is_recovered_once_sudo_needs_
 }
 
 #[test]
+fn one_session_per_connection_is_enough_and_a_noisy_shell_is_refused() {
+    let scene = lose_member_on_busybox();
+    let host = &scene.hosts[0];
+    host.ssh("echo 'echo welcome' >~ops/.ssh/rc && chmod 644 ~ops/.ssh/rc");
+    scene.run().code_is(1).stderr_has(&["welcome", "startup files print nothing"]);
+    host.ssh("rm ~ops/.ssh/rc");
+
+    host.write("/etc/ssh/sshd_config.d/sessions.conf", "MaxSessions 1\n");
+    host.ssh("systemctl restart ssh.service && /usr/sbin/sshd -T | grep -x 'maxsessions 1'");
+    scene.run().ok();
+    scene.assert_serves_backup();
+}
+
+#[test]
 fn the_printed_script_recovers_a_host_without_lifeboat_by_tools_outside_of_sudos_path() {
     let scene = lose_member_on_busybox();
     let (host, etcdctl) = (&scene.hosts[0], scene.cluster.etcdctl_on_host());
