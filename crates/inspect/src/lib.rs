@@ -13,6 +13,7 @@ mod diff;
 mod error;
 mod inspector;
 mod keyring;
+mod put_command;
 mod release;
 mod selection;
 mod size;
@@ -28,6 +29,7 @@ pub use diff::{
 };
 pub use error::{InspectError, ObjectError};
 pub use inspector::Inspector;
+pub use put_command::format_put_command;
 pub use release::Release;
 pub use selection::{Filter, Selection};
 pub use size::{KeySize, SizeGroup, SizeReport};

@@ -271,8 +271,9 @@ impl<'v> RawUndelete<'v> {
         let key = quote(str::from_utf8(stored.key).ok().filter(is_argument)?);
         // The variable may be set to another cluster, and etcdctl rejects a flag next to it.
         let (at, endpoint) = (quote(at), quote(&self.live.etcd.endpoint().to_string()));
-        Some(format!(
-            "lifeboat inspect get {key} --at {at}{flags} | ETCDCTL_ENDPOINTS={endpoint} etcdctl put {key}"
+        Some(inspect::format_put_command(
+            &format!("lifeboat inspect get {key} --at {at}{flags}"),
+            &format!("ETCDCTL_ENDPOINTS={endpoint} etcdctl put {key}"),
         ))
     }
 

@@ -150,8 +150,7 @@ impl Undelete<'_> {
                     "Overwrites the key with this value, without asking. "
                     "Add your connection flags to " code { "etcdctl" } "."
                 }
-                // In a pipe, a failure to read the value would store an empty one.
-                (ui::command(&format!("{get} {key} > value.bin && etcdctl put {key} < value.bin")))
+                (ui::command(&inspect::format_put_command(&get, &format!("etcdctl put {key}"))))
             } @else {
                 @let undelete = self.command(scope, &["undelete", "--raw", "--at", at]);
                 p {
