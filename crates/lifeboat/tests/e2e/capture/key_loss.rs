@@ -2,7 +2,7 @@
 
 use super::{RunningCapture, run};
 use serde_json::Value;
-use testbed::{Cluster, Etcd, Security, until};
+use testbed::{Cluster, Etcd, Run, Security, until};
 
 const WARNING: &str = "warning: most keys were deleted or lost";
 
@@ -12,8 +12,8 @@ fn start_with_100_keys() -> Cluster {
     cluster
 }
 
-fn back_up(cluster: &Cluster) {
-    run(cluster, &format!("backup {}", cluster.connection_flags().join(" "))).ok();
+fn back_up(cluster: &Cluster) -> Run {
+    run(cluster, &format!("backup {}", cluster.connection_flags().join(" "))).ok()
 }
 
 fn plan(cluster: &Cluster, point: &str) -> Value {
@@ -64,7 +64,7 @@ fn without_history_the_last_backup_with_the_keys_is_named() {
     let before = cluster.revision();
     assert!(plan(&cluster, "latest")["key_loss"].is_null());
     cluster.etcdctl(["del", "--prefix", "app/"]);
-    back_up(&cluster);
+    back_up(&cluster).stderr_has(&["warning: most keys are gone"]);
     back_up(&cluster);
     assert_eq!(plan_last_good_point(&cluster, 0)["revision"], before);
 
@@ -106,4 +106,19 @@ fn keys_that_came_and_went_between_two_backups_are_reported_unless_they_had_a_le
         run(&cluster, "prune --keep-last 1").ok();
         assert_eq!(plan_last_good_point(&cluster, 100)["revision"], before);
     }
+}
+
+#[test]
+fn a_plan_counts_no_changes_across_a_loss() {
+    let mut cluster = start_with_100_keys();
+    (0..3).for_each(|_| cluster.put("app/0", "again"));
+    back_up(&cluster);
+    cluster.stop_all();
+    cluster.set_data_aside();
+    cluster.start_all();
+    back_up(&cluster);
+    (0..10).for_each(|number| cluster.put(&format!("new/{number}"), "value"));
+    let flags = cluster.connection_flags().join(" ");
+    let plan = run(&cluster, &format!("restore --all-members out --dry-run {flags}")).ok();
+    assert!(plan.to_string().contains("all its current keys are replaced"), "{plan}");
 }
