@@ -21,6 +21,9 @@ pub fn encode_block(
 ) -> Result<Vec<u8>, CodecError> {
     let unwritten = |source| CodecError::Write { object: object.to_owned(), source };
     let frame = compress(content, encoding.level).map_err(unwritten)?;
+    if let Some(key) = &encoding.recipients.shared_key {
+        return key.encrypt(&frame).map_err(|error| CodecError::sealed(object, error));
+    }
     let mut sealer = Sealer::new(&encoding.recipients, Vec::new())
         .map_err(|error| CodecError::sealed(object, error))?;
     sealer.write_all(&frame).map_err(unwritten)?;

@@ -27,6 +27,7 @@ mod frames;
 mod ordered;
 mod reseal;
 mod seal;
+mod shared_key;
 
 pub use bandwidth::{Bandwidth, BandwidthError};
 pub use block::{decode_block, encode_block};

@@ -14,13 +14,14 @@
 //! * No error and no `Debug` shows a secret.
 //! * Memory is bounded: by [`HEADER_BYTES_MAX`], and by [`WORK_FACTOR_MAX`] for passphrases.
 
+use crate::shared_key::SharedKey;
 use advice::{Advice, Explain, FailureKind, advise};
 use age::armor::ArmoredReader;
 use age::stream::{StreamReader, StreamWriter};
 use age::{DecryptError, Decryptor, EncryptError, Encryptor, scrypt, x25519};
 use std::io::{self, BufRead, BufReader, Chain, Cursor, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
-use std::{fmt, str::FromStr};
+use std::{fmt, str::FromStr, sync::Arc};
 use userfile::{Zeroizing, name_of};
 
 pub use userfile::SecretString;
@@ -205,10 +206,19 @@ impl Explain for SealError {
 }
 
 /// Public keys to encrypt to; none means that nothing is encrypted.
-#[derive(Clone, Default, PartialEq, Eq)]
+#[derive(Clone, Default)]
 pub struct Recipients {
     keys: Vec<x25519::Recipient>,
+    pub(crate) shared_key: Option<Arc<SharedKey>>,
 }
+
+impl PartialEq for Recipients {
+    fn eq(&self, other: &Self) -> bool {
+        self.keys == other.keys
+    }
+}
+
+impl Eq for Recipients {}
 
 impl Recipients {
     /// No recipients: objects are not encrypted.
@@ -245,9 +255,17 @@ impl Recipients {
         self.keys.iter().map(ToString::to_string).collect()
     }
 
+    /// Returns a copy with which all blocks share one key exchange. It holds a key that decrypts
+    /// those blocks, so it should not outlive their plaintext.
+    pub fn share_key(&self) -> Result<Self, SealError> {
+        let key = (!self.is_empty()).then(|| SharedKey::new(&self.keys)).transpose()?;
+        Ok(Self { keys: self.keys.clone(), shared_key: key.map(Arc::new) })
+    }
+
     fn insert(&mut self, recipient: x25519::Recipient) {
         if !self.keys.contains(&recipient) {
             self.keys.push(recipient);
+            self.shared_key = None;
         }
     }
 }
@@ -456,7 +474,13 @@ impl<W: Write> Sealer<W> {
         if recipients.is_empty() {
             return Ok(Self::Plain(output));
         }
-        let keys = recipients.keys.iter().map(|key| key as &dyn age::Recipient);
+        Self::encrypt(recipients.keys.iter().map(|key| key as &dyn age::Recipient), output)
+    }
+
+    pub(super) fn encrypt<'a>(
+        keys: impl Iterator<Item = &'a dyn age::Recipient>,
+        output: W,
+    ) -> Result<Self, SealError> {
         let encryptor = Encryptor::with_recipients(keys).map_err(|error| match error {
             EncryptError::Io(error) => SealError::Write(error),
             error => SealError::Write(io::Error::other(error)),

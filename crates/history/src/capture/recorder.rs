@@ -39,6 +39,8 @@ pub(super) struct Recorder<'r> {
     draft: BlockDraft,
     /// How many revisions of the draft are in the journal.
     journalled: usize,
+    /// How the journal of the open segment is encoded. Its blocks share one key exchange.
+    journal_encoding: Option<Encoding>,
     /// Whether the draft says anything that no segment does.
     has_news: bool,
     is_spool_full: bool,
@@ -64,6 +66,7 @@ impl<'r> Recorder<'r> {
             closed: Vec::new(),
             draft: BlockDraft::after(previous),
             journalled: 0,
+            journal_encoding: None,
             has_news: false,
             is_spool_full: false,
             joint: (previous.revisions().last, previous.fingerprint),
@@ -344,7 +347,13 @@ impl<'r> Recorder<'r> {
         // The journal is not synced, so a small append costs less than a switch of threads.
         let is_small = newest.is_small();
         let spool = capture.spool.clone();
-        let encoding = Encoding { level: JOURNAL_LEVEL, ..capture.job.target.encoding.clone() };
+        let encoding = self.journal_encoding.get_or_insert_with(|| {
+            let recipients = &capture.job.target.encoding.recipients;
+            // If that fails, so does the block's own key exchange, which reports why.
+            let recipients = recipients.share_key().unwrap_or_else(|_| recipients.clone());
+            Encoding { level: JOURNAL_LEVEL, recipients, bandwidth: None }
+        });
+        let encoding = encoding.clone();
         let append = move || newest.seal(&encoding).map(|block| spool.append_to_journal(&block));
         Ok(if is_small { append() } else { run_blocking(append).await }?)
     }
@@ -354,6 +363,7 @@ impl<'r> Recorder<'r> {
             return Ok(());
         }
         self.close_block();
+        self.journal_encoding = None;
         let drafts = std::mem::take(&mut self.closed);
         self.spool(drafts).await
     }

@@ -320,3 +320,41 @@ fn what_a_killed_capture_has_spooled_is_stored_though_etcd_is_gone() {
     assert_eq!(replay(&cluster, "latest").0.live_keys().unwrap(), 1);
     assert_eq!(list_spool(&cluster), Vec::<PathBuf>::new());
 }
+
+#[test]
+fn an_encrypted_journal_with_one_key_exchange_is_restored() {
+    let mut cluster = Cluster::builder(Etcd::V3_6).members(1).security(Security::Plain).start();
+    let (identities, key_file) = codec::Identities::generate();
+    std::fs::write(cluster.folder().join("key.txt"), key_file).unwrap();
+    let recipient = format!("--recipient {}", identities.recipients().keys()[0]);
+    let capture = RunningCapture::start(&cluster, &format!("--segment-age 5m {recipient}"));
+    capture.wait_for_line("created base backup");
+    let mut journal = Vec::new();
+    for number in 0..3 {
+        cluster.put(&format!("key{number}"), "plaintext");
+        let revision = cluster.revision();
+        let read_journal = || {
+            let mut files = list_spool(&cluster).into_iter();
+            let file = files.find(|it| it.extension().is_some_and(|it| it == "journal"))?;
+            let bytes = std::fs::read(file).unwrap();
+            let blocks = repository::history::read_blocks(&bytes.clone().into()).0;
+            (blocks.last()?.index.revisions().last.0 == revision).then_some(bytes)
+        };
+        journal = until("the journal", read_journal, || capture.read_log());
+    }
+    let journal = String::from_utf8_lossy(&journal);
+    let exchanges = Vec::from_iter(journal.lines().filter(|line| line.starts_with("-> X25519 ")));
+    assert_eq!(exchanges, [exchanges[0]; 3]);
+    assert!(!journal.contains("plaintext"));
+
+    drop(capture);
+    cluster.kill_all();
+    let endpoints = cluster.endpoints();
+    run(
+        &cluster,
+        &format!("history capture {recipient} --dial-timeout 1s --endpoints {endpoints}"),
+    )
+    .code_is(4);
+    let value = run(&cluster, "inspect get key2 --at latest --identity key.txt").ok().stdout;
+    assert_eq!(value, "plaintext");
+}
