@@ -26,13 +26,16 @@ pub use unattended::UnattendedPruner;
 use crate::{
     BackupId, ClusterName,
     history::{HistoryCatalog, OldHistory, RevisionRange, plan_retention},
-    lease::read_current_claim,
+    lease::{read_current_claim, this_host},
     lineage::{Holds, Lineage, SharedName},
     listing::{FallenRevision, ListedBackup, Listing, OrphanFolder, total_bytes},
     repository::{FORMAT, Repository, RepositoryError, accept_existing, create_json},
     retention::{Policy, RetentionDecision, RetentionReason, decide_all},
 };
-use futures::stream::{self, StreamExt};
+use futures::{
+    future::BoxFuture,
+    stream::{self, StreamExt},
+};
 use jiff::{SignedDuration, Timestamp};
 use std::collections::BTreeSet;
 use stores::{StoreError, StoredObject};
@@ -42,7 +45,7 @@ use sweep::{CLOSED_DOOR_KEPT, Sweep, SweepTask, superseded_objects};
 const LOCK_SAMPLE: usize = 16;
 
 /// What is too young to be pruned, and how much is deleted at once.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct PruneOptions {
     /// How old the remains of a broken backup must be.
     pub grace: SignedDuration,
@@ -50,12 +53,20 @@ pub struct PruneOptions {
     pub parallel: usize,
     /// Backups that started up to this time count as this cluster's, wherever they came from.
     pub adopted: Option<Timestamp>,
+    /// This host's configured recipients. Nothing is pruned if another host has replaced them,
+    /// because this host's backups would displace the only ones that the new key can decrypt.
+    pub recipients: Vec<String>,
 }
 
 impl Default for PruneOptions {
     /// A day: longer than any backup takes.
     fn default() -> Self {
-        Self { grace: SignedDuration::from_hours(24), parallel: 8, adopted: None }
+        Self {
+            grace: SignedDuration::from_hours(24),
+            parallel: 8,
+            adopted: None,
+            recipients: Vec::new(),
+        }
     }
 }
 
@@ -172,15 +183,17 @@ impl PruneReport {
 
 impl PrunePlan {
     /// Decides, and deletes nothing.
-    pub async fn new(
-        repository: &Repository,
-        cluster: &ClusterName,
-        policy: &Policy,
+    pub fn new<'a>(
+        repository: &'a Repository,
+        cluster: &'a ClusterName,
+        policy: &'a Policy,
         now: Timestamp,
         options: PruneOptions,
-    ) -> Result<Self, PruneError> {
-        let listing = repository.backups(cluster).await?;
-        Self::of(repository, listing, policy, now, options).await
+    ) -> BoxFuture<'a, Result<Self, PruneError>> {
+        Box::pin(async move {
+            let listing = repository.backups(cluster).await?;
+            Self::of(repository, listing, policy, now, options).await
+        })
     }
 
     /// The backups that the plan is based on.
@@ -198,6 +211,9 @@ impl PrunePlan {
     ) -> Result<Self, PruneError> {
         if let Some(source) = listing.pins.unreadable.pop() {
             return Err(PruneError::Pin { cluster: listing.cluster, source });
+        }
+        if let Some(newer) = listing.find_newer_keys(&this_host(), &options.recipients) {
+            return Err(PruneError::KeysReplaced { backup: newer.id });
         }
         // After the list: a writer claims a run before its first byte, so each folder listed is known to the claim.
         let claim = read_current_claim(repository.store(), &listing.cluster).await;

@@ -310,8 +310,8 @@ async fn a_prune_that_is_cut_at_any_operation_is_completed_by_the_next() {
     let (clean, stay) = of_every_kind().await;
     let (store, faults) = faulty(clean.store.clone());
     let repository = Repository::open(store).await.unwrap();
-    let options = PruneOptions::default();
     let run = async |repository: &Repository, place: &Place| {
+        let options = PruneOptions::default();
         let plan = PrunePlan::new(repository, &place.cluster, &last(2), now(), options).await?;
         plan.execute(repository).await
     };

@@ -10,7 +10,7 @@ use super::{
 };
 use crate::known::KnownRepositories;
 use advice::{Explain, advise};
-use backup::{BackupError, TargetError, TargetResult};
+use backup::{BackupError, TargetResult};
 use etcd_live::{Connector, Endpoint, TlsRenewal, one_line};
 use futures::{FutureExt, future::BoxFuture};
 use jiff::Timestamp;
@@ -236,14 +236,10 @@ impl LiveJobs {
             return Ok(PruneReport { presumed_locked: locked, ..PruneReport::default() });
         }
         let failed = |error: PruneError| Failure::from(&error);
-        let options = PruneOptions::default();
+        let recipients = place.encoding.recipients.keys();
+        let options = PruneOptions { recipients, ..PruneOptions::default() };
         let plan = PrunePlan::new(&repository, cluster, policy, self.clock.now(), options).await;
-        let (plan, own) = (plan.map_err(failed)?, place.encoding.recipients.keys());
-        // These backups would displace the only ones that the new key can decrypt.
-        if let Some(newer) = plan.listing().find_newer_keys(&lease::this_host(), &own) {
-            return Err(Failure::from(&TargetError::KeysReplaced { backup: newer.id }));
-        }
-        let done = self.pruner.execute(plan, &repository).await.map_err(failed)?;
+        let done = self.pruner.execute(plan.map_err(failed)?, &repository).await.map_err(failed)?;
         if let Some(error) = done.failed.first() {
             return Err(Failure::from(error));
         }

@@ -129,6 +129,7 @@ impl PruneArgs {
                 place.store.check_writable()?;
             }
             let repository = Repository::open(place.store).await?;
+            let recipients = place.settings.as_ref().map(|it| it.encoding.recipients.keys());
             let of_place = place.settings.map(|settings| settings.retention);
             let filter = BackupFilter { clusters: self.clusters.clone(), since: None, until: None };
             if let Some(target) = &self.began_anew {
@@ -151,7 +152,10 @@ impl PruneArgs {
                 }
                 let of_cluster = configured.and_then(|configured| configured.retention.clone());
                 let policy = self.policy.clone().over(of_cluster.or(of_place.clone()));
-                if let Err(error) = self.prune(context, &repository, &cluster, &policy).await {
+                // The recipients are those of the clusters that this host backs up.
+                let recipients = configured.and(recipients.clone()).unwrap_or_default();
+                let pruned = self.prune(context, &repository, &cluster, &policy, recipients);
+                if let Err(error) = pruned.await {
                     // One cluster that fails does not keep the others; the last failure is told at the end.
                     if let Some(earlier) = failure.replace(error) {
                         earlier.warn();
@@ -168,9 +172,10 @@ impl PruneArgs {
         repository: &Repository,
         cluster: &ClusterName,
         policy: &Policy,
+        recipients: Vec<String>,
     ) -> Result<(), Failure> {
         let grace = SignedDuration::try_from(self.grace.0).unwrap_or(SignedDuration::MAX);
-        let options = PruneOptions { grace, ..PruneOptions::default() };
+        let options = PruneOptions { grace, recipients, ..PruneOptions::default() };
         let plan = PrunePlan::new(repository, cluster, policy, Timestamp::now(), options).await?;
         let mut decisions = decisions(&plan);
         let (to_free, over_size) = (plan.bytes_to_free(), plan.over_size);

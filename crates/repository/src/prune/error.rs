@@ -17,6 +17,11 @@ pub enum PruneError {
     /// What was to be removed is pinned.
     #[error("{id} is pinned as {}", pins.join(", "))]
     Pinned { id: BackupId, pins: Vec<String> },
+    /// This host's backups cannot be decrypted with the cluster's current key.
+    #[error(
+        "the recipients of this host are outdated: another host encrypted backup {backup} to newer ones"
+    )]
+    KeysReplaced { backup: BackupId },
     /// The repository cannot be read.
     #[error(transparent)]
     Repository(#[from] RepositoryError),
@@ -26,7 +31,7 @@ impl PruneError {
     /// Whether the store could not be reached; the reason for exit code 4.
     pub fn is_unreachable(&self) -> bool {
         match self {
-            Self::Changed { .. } | Self::Pinned { .. } => false,
+            Self::Changed { .. } | Self::Pinned { .. } | Self::KeysReplaced { .. } => false,
             Self::Pin { source, .. } | Self::Repository(source) => source.is_unreachable(),
         }
     }
@@ -36,6 +41,7 @@ impl Explain for PruneError {
     fn kind(&self) -> FailureKind {
         match self {
             Self::Changed { .. } => FailureKind::StoreChanged,
+            Self::KeysReplaced { .. } => FailureKind::Refused,
             _ if self.is_unreachable() => FailureKind::StoreUnreachable,
             _ => FailureKind::Store,
         }
@@ -53,6 +59,9 @@ impl Explain for PruneError {
                 advise!(
                     "to delete the backup, first remove its pins with `lifeboat keep --remove PIN`"
                 )
+            }
+            Self::KeysReplaced { .. } => {
+                advise!("set this host's `recipients` to those in the other host's config file")
             }
             Self::Repository(source) => source.advice(),
         }
