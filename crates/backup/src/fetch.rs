@@ -23,7 +23,7 @@ use crate::{
 };
 use advice::{Advice, Explain, FailureKind, advise};
 use codec::{CodecError, Identities};
-use futures::StreamExt;
+use futures::{StreamExt, future::BoxFuture};
 use repository::Manifest;
 use snapshot::{Digests, Fetched, Output, Sha256Digest, Snapshot, SnapshotError};
 use std::{
@@ -117,29 +117,34 @@ impl Explain for FetchError {
 }
 
 /// Brings the snapshot here. `dir` is a folder for the temporary file, where one is needed.
-pub async fn fetch(
-    from: &From,
-    identities: &Identities,
-    dir: &Path,
-    watcher: &Watcher,
-) -> Result<Snapshot<Fetched>, FetchError> {
-    match from {
-        From::Backup { store, manifest } => {
-            let file = room::create_temporary(dir, manifest.db.bytes)?;
-            fetch_backup_into(store, manifest, identities, &file, dir, watcher).await
-        }
-        From::Object { store, path } => fetch_object(store, path, identities, dir, watcher).await,
-        From::File(path) => {
-            let (path, left) = import::find_backup_file(path)?;
-            tell_left_out(left, watcher);
-            if !import::is_wrapped(&path)? {
-                return Ok(Snapshot::open(&path)?);
+pub fn fetch<'a>(
+    from: &'a From,
+    identities: &'a Identities,
+    dir: &'a Path,
+    watcher: &'a Watcher,
+) -> BoxFuture<'a, Result<Snapshot<Fetched>, FetchError>> {
+    Box::pin(async move {
+        match from {
+            From::Backup { store, manifest } => {
+                let file = room::create_temporary(dir, manifest.db.bytes)?;
+                fetch_backup_into(store, manifest, identities, &file, dir, watcher).await
             }
-            let opened = File::open(&path);
-            let file = opened.map_err(|source| ImportError::Io { path: path.clone(), source })?;
-            unwrap(path, file, identities, dir, watcher).await
+            From::Object { store, path } => {
+                fetch_object(store, path, identities, dir, watcher).await
+            }
+            From::File(path) => {
+                let (path, left) = import::find_backup_file(path)?;
+                tell_left_out(left, watcher);
+                if !import::is_wrapped(&path)? {
+                    return Ok(Snapshot::open(&path)?);
+                }
+                let opened = File::open(&path);
+                let file =
+                    opened.map_err(|source| ImportError::Io { path: path.clone(), source })?;
+                unwrap(path, file, identities, dir, watcher).await
+            }
         }
-    }
+    })
 }
 
 /// Unpacks the files that are kept beside a backup below `folder`, which is made, or empty; nothing if it has

@@ -48,7 +48,7 @@ use codec::Encoding;
 use deliver::{CommitProgress, PackedFiles};
 use etcd_live::one_line;
 use futures::{
-    future::{FusedFuture, FutureExt, select},
+    future::{FusedFuture, FutureExt, LocalBoxFuture, select},
     stream::{FuturesUnordered, StreamExt},
 };
 use jiff::Timestamp;
@@ -262,8 +262,16 @@ pub async fn run_and_tell(
     interrupted: impl Future<Output = ()>,
     done: impl Fn(usize, &TargetResult),
 ) -> Result<BackupReport, BackupError> {
-    let interrupted = pin!(interrupted.fuse());
-    RunningBackup { job, watcher }.run(interrupted, &done).await
+    start(job, watcher, interrupted.boxed_local(), &done).await
+}
+
+fn start<'a>(
+    job: &'a Job,
+    watcher: &'a Watcher,
+    interrupted: LocalBoxFuture<'a, ()>,
+    done: &'a dyn Fn(usize, &TargetResult),
+) -> LocalBoxFuture<'a, Result<BackupReport, BackupError>> {
+    Box::pin(async move { RunningBackup { job, watcher }.run(interrupted.fuse(), done).await })
 }
 
 struct RunningBackup<'j> {

@@ -16,6 +16,7 @@ pub use http::Metrics;
 pub use keys::{KeyPages, KeyRange, LiveKey};
 pub use transaction::Transaction;
 
+use futures::future::BoxFuture;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -67,24 +68,30 @@ impl Connector {
     ///
     /// A cluster without authentication is entered without a login, as etcdctl does, so that the same
     /// settings work before and after authentication is switched on.
-    pub async fn connect(&self, endpoint: &Endpoint) -> Result<Connection, LiveError> {
-        let options = self.dialer.options();
-        let unreachable = |source| LiveError::Unreachable { endpoint: endpoint.clone(), source };
-        let peer = Peer::new(endpoint.clone());
-        let dialing = self.dialer.dial(endpoint, peer.faults());
-        let channel = dialing.await.map_err(unreachable)?;
+    pub fn connect<'a>(
+        &'a self,
+        endpoint: &'a Endpoint,
+    ) -> BoxFuture<'a, Result<Connection, LiveError>> {
+        Box::pin(async move {
+            let options = self.dialer.options();
+            let unreachable =
+                |source| LiveError::Unreachable { endpoint: endpoint.clone(), source };
+            let peer = Peer::new(endpoint.clone());
+            let dialing = self.dialer.dial(endpoint, peer.faults());
+            let channel = dialing.await.map_err(unreachable)?;
 
-        let connection = Connection {
-            peer,
-            client: Client::new(channel),
-            dialer: Arc::clone(&self.dialer),
-            is_grpc_only: Arc::default(),
-            is_proxy: Arc::default(),
-            command_timeout: options.command_timeout,
-            stall_timeout: options.stall_timeout,
-        };
-        connection.log_in(options).await?;
-        Ok(connection)
+            let connection = Connection {
+                peer,
+                client: Client::new(channel),
+                dialer: Arc::clone(&self.dialer),
+                is_grpc_only: Arc::default(),
+                is_proxy: Arc::default(),
+                command_timeout: options.command_timeout,
+                stall_timeout: options.stall_timeout,
+            };
+            connection.log_in(options).await?;
+            Ok(connection)
+        })
     }
 
     pub(crate) fn dial_timeout(&self) -> Duration {

@@ -34,6 +34,7 @@ use advice::{Explain, FailureKind};
 use cluster::ClusterSamples;
 use copies::UploadedCopies;
 use etcd_live::one_line;
+use futures::future::LocalBoxFuture;
 use jiff::Timestamp;
 use recording::{Recording, RecordingEnd};
 use repository::{
@@ -66,6 +67,22 @@ pub async fn capture(
     job: &CaptureJob,
     tell: &dyn Fn(CaptureEvent),
     stop: impl Future<Output = ()>,
+) -> Result<(), HistoryError> {
+    start(job, tell, Box::pin(stop)).await
+}
+
+fn start<'a>(
+    job: &'a CaptureJob,
+    tell: &'a dyn Fn(CaptureEvent),
+    stop: LocalBoxFuture<'a, ()>,
+) -> LocalBoxFuture<'a, Result<(), HistoryError>> {
+    Box::pin(run(job, tell, stop))
+}
+
+async fn run(
+    job: &CaptureJob,
+    tell: &dyn Fn(CaptureEvent),
+    stop: LocalBoxFuture<'_, ()>,
 ) -> Result<(), HistoryError> {
     job.target.store.check_writable().map_err(RepositoryError::from)?;
     let _running = pace::RunningCapture::count();

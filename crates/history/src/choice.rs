@@ -6,6 +6,7 @@ use crate::{
     other_timelines::Candidates,
 };
 use data_dir::HistoryPoint;
+use futures::future::BoxFuture;
 use jiff::Timestamp;
 use kube_encryption::Keyring;
 use repository::{
@@ -148,32 +149,34 @@ impl HistoryAccess {
 
     /// Like [`choose_point`](Self::choose_point). `keyring` decrypts Kubernetes objects for
     /// `before-delete:`, instead of the configurations that the backups include.
-    pub async fn choose_point_with_keys(
-        &self,
-        point: &RestorePoint,
-        keyring: Option<&Keyring>,
+    pub fn choose_point_with_keys<'a>(
+        &'a self,
+        point: &'a RestorePoint,
+        keyring: Option<&'a Keyring>,
         now: Timestamp,
-        warn: &(dyn Fn(String) + Sync),
-    ) -> Result<ChosenPoint, HistoryError> {
-        let lister = self.repository.start_history_listing(&self.cluster).await?;
-        if lister.is_long() {
-            let listing = self.repository.backups(&self.cluster).await?;
-            listing.describe_unreadable().into_iter().for_each(warn);
-            if let Some(chosen) = self.choose_from_part(point, &lister, &listing, now).await? {
-                return Ok(chosen);
+        warn: &'a (dyn Fn(String) + Sync),
+    ) -> BoxFuture<'a, Result<ChosenPoint, HistoryError>> {
+        Box::pin(async move {
+            let lister = self.repository.start_history_listing(&self.cluster).await?;
+            if lister.is_long() {
+                let listing = self.repository.backups(&self.cluster).await?;
+                listing.describe_unreadable().into_iter().for_each(warn);
+                if let Some(chosen) = self.choose_from_part(point, &lister, &listing, now).await? {
+                    return Ok(chosen);
+                }
+                let catalog = lister.list_all().await?;
+                return self.choose_from(point, keyring, (&catalog, &listing), now, warn).await;
             }
             let catalog = lister.list_all().await?;
-            return self.choose_from(point, keyring, (&catalog, &listing), now, warn).await;
-        }
-        let catalog = lister.list_all().await?;
-        let listing = match &point.as_target() {
-            Some(target) if catalog.timelines.is_empty() => {
-                self.repository.backups_near(&self.cluster, target, now).await?
-            }
-            _ => self.repository.backups(&self.cluster).await?,
-        };
-        listing.describe_unreadable().into_iter().for_each(warn);
-        self.choose_from(point, keyring, (&catalog, &listing), now, warn).await
+            let listing = match &point.as_target() {
+                Some(target) if catalog.timelines.is_empty() => {
+                    self.repository.backups_near(&self.cluster, target, now).await?
+                }
+                _ => self.repository.backups(&self.cluster).await?,
+            };
+            listing.describe_unreadable().into_iter().for_each(warn);
+            self.choose_from(point, keyring, (&catalog, &listing), now, warn).await
+        })
     }
 
     pub(crate) async fn choose_from(

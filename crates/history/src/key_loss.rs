@@ -6,6 +6,7 @@ use crate::{
     reader::ReadSummary,
 };
 use etcd_schema::KeyValue;
+use futures::future::BoxFuture;
 use jiff::Timestamp;
 use repository::{
     Manifest,
@@ -130,17 +131,19 @@ impl HistoryAccess {
 
     /// Follows the number of keys up to a point, and returns the cluster's etcd version there.
     /// This reads the changes that the point replays, so encrypted history needs an identity.
-    pub async fn scan_point(
-        &self,
-        chosen: &ChosenPoint,
+    pub fn scan_point<'a>(
+        &'a self,
+        chosen: &'a ChosenPoint,
         earlier_peak: u64,
-    ) -> Result<(KeyTrend, Option<String>), HistoryError> {
-        let base = &chosen.backup.manifest;
-        let trend = KeyTrend::after(base, earlier_peak);
-        let Some(plan) = &chosen.replay else { return Ok((trend, base.etcd.version.clone())) };
-        let (trend, (), summary) =
-            self.fold_trend(trend, plan.timeline, plan.revision, |(), _, _| {}).await?;
-        Ok((trend, summary.etcd_version(base)))
+    ) -> BoxFuture<'a, Result<(KeyTrend, Option<String>), HistoryError>> {
+        Box::pin(async move {
+            let base = &chosen.backup.manifest;
+            let trend = KeyTrend::after(base, earlier_peak);
+            let Some(plan) = &chosen.replay else { return Ok((trend, base.etcd.version.clone())) };
+            let (trend, (), summary) =
+                self.fold_trend(trend, plan.timeline, plan.revision, |(), _, _| {}).await?;
+            Ok((trend, summary.etcd_version(base)))
+        })
     }
 
     /// Passes the time and the number of keys of each revision after `base` to `add`.

@@ -15,6 +15,7 @@ use etcd_schema::{
     compaction::{TombstoneAtRevision, dropped_by_compaction},
     hash_kv, records,
 };
+use futures::future::BoxFuture;
 use repository::{
     BackupId, Manifest,
     history::{
@@ -70,34 +71,39 @@ type Findings = Vec<(RevisionRange, ProofOutcome)>;
 impl HistoryAccess {
     /// Replays history from each base to the next, and compares it with what etcd had answered. A cluster without history costs
     /// one listing.
-    pub async fn verify(&self, options: ProofOptions) -> Result<ProofReport, HistoryError> {
-        let (mut catalog, mut report) =
-            (self.repository.history(&self.cluster).await?, ProofReport::default());
-        if let Some(error) = catalog.unreadable.pop() {
-            return Err(error.into());
-        }
-        let Some(newest) = catalog.timelines.last().map(|timeline| timeline.start.id) else {
-            return Ok(report);
-        };
-        let listing = self.repository.backups(&self.cluster).await?;
-        let lost_marks = HistoryStatus::new(&catalog, &listing).lost_marks;
-        report
-            .warnings
-            .extend(lost_marks.iter().map(|name| format!("the mark {name} cannot be restored")));
-        for timeline in &catalog.timelines {
-            self.report_losses(timeline, &catalog, &listing, options, &mut report).await?;
-            // What was found damaged may have been put back from a copy.
-            let unjudged = TimelineHistory { verdicts: Vec::new(), ..timeline.clone() };
-            let stretches = unjudged.stretches(&listing);
-            let end = stretches
-                .last()
-                .map(|last| last.revisions.last)
-                .filter(|_| timeline.start.id == newest);
-            for stretch in &stretches {
-                self.verify_stretch(timeline, stretch, end, options, &mut report).await?;
+    pub fn verify(
+        &self,
+        options: ProofOptions,
+    ) -> BoxFuture<'_, Result<ProofReport, HistoryError>> {
+        Box::pin(async move {
+            let (mut catalog, mut report) =
+                (self.repository.history(&self.cluster).await?, ProofReport::default());
+            if let Some(error) = catalog.unreadable.pop() {
+                return Err(error.into());
             }
-        }
-        Ok(report)
+            let Some(newest) = catalog.timelines.last().map(|timeline| timeline.start.id) else {
+                return Ok(report);
+            };
+            let listing = self.repository.backups(&self.cluster).await?;
+            let lost_marks = HistoryStatus::new(&catalog, &listing).lost_marks;
+            report.warnings.extend(
+                lost_marks.iter().map(|name| format!("the mark {name} cannot be restored")),
+            );
+            for timeline in &catalog.timelines {
+                self.report_losses(timeline, &catalog, &listing, options, &mut report).await?;
+                // What was found damaged may have been put back from a copy.
+                let unjudged = TimelineHistory { verdicts: Vec::new(), ..timeline.clone() };
+                let stretches = unjudged.stretches(&listing);
+                let end = stretches
+                    .last()
+                    .map(|last| last.revisions.last)
+                    .filter(|_| timeline.start.id == newest);
+                for stretch in &stretches {
+                    self.verify_stretch(timeline, stretch, end, options, &mut report).await?;
+                }
+            }
+            Ok(report)
+        })
     }
 
     /// Verifies each interval between two bases. The one that ends at `newest` is always read.

@@ -13,6 +13,7 @@ use crate::{
 use backup::{Event, Watcher, fetch};
 use data_dir::GUESSED_TTL_SECONDS;
 use etcd_schema::{Crc32c, RecordRevision, bucket};
+use futures::future::BoxFuture;
 use repository::{
     Manifest,
     history::{RevisionRange, TimelineId},
@@ -43,24 +44,24 @@ pub struct FetchedPoint {
 
 impl HistoryAccess {
     /// Fetches a backup, and replays history on it if there is a plan for that. Pruning leaves both alone meanwhile.
-    pub async fn fetch_point(
-        &self,
-        base: &Manifest,
-        plan: Option<&ReplayPlan>,
-        watcher: &Watcher,
-    ) -> Result<FetchedPoint, HistoryError> {
-        self.fetch_for(ReplayPurpose::Snapshot, base, plan, watcher).await
+    pub fn fetch_point<'a>(
+        &'a self,
+        base: &'a Manifest,
+        plan: Option<&'a ReplayPlan>,
+        watcher: &'a Watcher,
+    ) -> BoxFuture<'a, Result<FetchedPoint, HistoryError>> {
+        Box::pin(async move { self.fetch_for(ReplayPurpose::Snapshot, base, plan, watcher).await })
     }
 
     /// The same for a restore on this machine. A replayed database gets no digest then: that would take a fifth of the time, and
     /// be compared with nothing but itself.
-    pub async fn fetch_point_to_restore(
-        &self,
-        base: &Manifest,
-        plan: Option<&ReplayPlan>,
-        watcher: &Watcher,
-    ) -> Result<FetchedPoint, HistoryError> {
-        self.fetch_for(ReplayPurpose::Database, base, plan, watcher).await
+    pub fn fetch_point_to_restore<'a>(
+        &'a self,
+        base: &'a Manifest,
+        plan: Option<&'a ReplayPlan>,
+        watcher: &'a Watcher,
+    ) -> BoxFuture<'a, Result<FetchedPoint, HistoryError>> {
+        Box::pin(async move { self.fetch_for(ReplayPurpose::Database, base, plan, watcher).await })
     }
 
     pub(crate) async fn fetch_for(

@@ -3,6 +3,7 @@
 use crate::{InspectError, View, keyring::choose_keyring};
 use backup::{Watcher, fetch::From as Location};
 use codec::Identities;
+use futures::future::BoxFuture;
 use history::{ChainError, HistoryError, RestorePoint};
 use source::{KeyView, Notice, PointCache, ReadOptions, RepositoryPoint, Source, SourceError};
 use std::sync::Arc;
@@ -26,12 +27,15 @@ pub struct Inspector {
 
 impl Inspector {
     /// Fetches, verifies and indexes a point.
-    pub async fn view(&self, at: &RestorePoint) -> Result<View, InspectError> {
-        let (keys, point) = self.open_point(at).await.map_err(|error| self.explain(error, at))?;
-        let keyring = choose_keyring(self, &keys, point.as_ref()).await;
-        let mut view = View::new(keys, point, keyring, self.etcd_prefix.as_deref())?;
-        view.notices = self.options.notices.clone();
-        Ok(view)
+    pub fn view<'a>(&'a self, at: &'a RestorePoint) -> BoxFuture<'a, Result<View, InspectError>> {
+        Box::pin(async move {
+            let (keys, point) =
+                self.open_point(at).await.map_err(|error| self.explain(error, at))?;
+            let keyring = choose_keyring(self, &keys, point.as_ref()).await;
+            let mut view = View::new(keys, point, keyring, self.etcd_prefix.as_deref())?;
+            view.notices = self.options.notices.clone();
+            Ok(view)
+        })
     }
 
     /// The source's own advice is for a restore, which cannot use a snapshot's earlier revisions.

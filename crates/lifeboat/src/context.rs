@@ -5,7 +5,8 @@ use crate::{
     output::{Format, Style},
     report::Failure,
 };
-use std::{ffi::OsStr, path::Path};
+use futures::{FutureExt, future::LocalBoxFuture};
+use std::{ffi::OsStr, io, path::Path};
 
 /// The name that the program was called by. Through a link named `etcdctl` or `etcdutl` it takes that tool's place.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,10 +43,17 @@ pub(crate) struct CommandContext {
 /// cost more than it saves. Blocking work has threads of its own, which are not waited for: a name
 /// server or a reader may be silent for ever.
 pub(crate) fn block_on<T>(future: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
+    let mut result = None;
+    run(Box::pin(future.map(|output| result = Some(output))))?;
+    result.expect("the future has ended")
+}
+
+/// Not generic, so that the scheduler is compiled once instead of for each caller.
+fn run(future: LocalBoxFuture<'_, ()>) -> io::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let result = runtime.block_on(future);
+    runtime.block_on(future);
     runtime.shutdown_background();
-    result
+    Ok(())
 }
 
 impl CommandContext {

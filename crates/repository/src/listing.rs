@@ -16,7 +16,10 @@ use crate::{
     repository::{Repository, RepositoryError},
     retention::{RetentionCandidate, Soundness},
 };
-use futures::stream::{self, StreamExt};
+use futures::{
+    future::BoxFuture,
+    stream::{self, StreamExt},
+};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashMap};
@@ -250,43 +253,61 @@ impl KnownManifest {
 
 impl Repository {
     /// Lists the backups of a cluster, and reads the manifest of each.
-    pub async fn backups(&self, cluster: &ClusterName) -> Result<Listing, RepositoryError> {
-        self.list_backups(cluster, Vec::new(), &[], None).await
+    pub fn backups<'a>(
+        &'a self,
+        cluster: &'a ClusterName,
+    ) -> BoxFuture<'a, Result<Listing, RepositoryError>> {
+        Box::pin(async move { self.list_backups(cluster, Vec::new(), &[], None).await })
     }
 
     /// Lists the backups of a cluster in order to show or count them. Only manifests that the index lacks are read.
-    pub async fn backups_by_index(
-        &self,
-        cluster: &ClusterName,
-    ) -> Result<Listing, RepositoryError> {
-        let indexed = self.read_index(cluster).await;
-        let page_ends = index::guess_page_ends(cluster, &indexed);
-        self.list_backups(cluster, indexed, &page_ends, None).await
+    pub fn backups_by_index<'a>(
+        &'a self,
+        cluster: &'a ClusterName,
+    ) -> BoxFuture<'a, Result<Listing, RepositoryError>> {
+        Box::pin(async move {
+            let indexed = self.read_index(cluster).await;
+            let page_ends = index::guess_page_ends(cluster, &indexed);
+            self.list_backups(cluster, indexed, &page_ends, None).await
+        })
     }
 
     /// Lists again, and reads only manifests that are new since `before`.
-    pub async fn backups_again(&self, before: Listing) -> Result<Listing, RepositoryError> {
-        let known = before.backups.into_iter().map(|backup| KnownManifest::of(&backup)).collect();
-        self.list_backups(&before.cluster, known, &[], None).await
+    pub fn backups_again(
+        &self,
+        before: Listing,
+    ) -> BoxFuture<'_, Result<Listing, RepositoryError>> {
+        Box::pin(async move {
+            let known =
+                before.backups.into_iter().map(|backup| KnownManifest::of(&backup)).collect();
+            self.list_backups(&before.cluster, known, &[], None).await
+        })
     }
 
     /// Lists as many backups as [`Listing::find`] needs for this target. Names tell which those are, so in most repositories a
     /// few manifests are read, however many there are. The listing is of no use for any other question.
-    pub async fn backups_near(
-        &self,
-        cluster: &ClusterName,
-        target: &Target,
+    pub fn backups_near<'a>(
+        &'a self,
+        cluster: &'a ClusterName,
+        target: &'a Target,
         now: Timestamp,
-    ) -> Result<Listing, RepositoryError> {
-        // The window selects by backup name, so it would miss the backup of a pin.
-        if let Target::Name(name) = target
-            && name.parse::<BackupId>().is_err()
-            && self.read_pins(cluster).await?.pins.iter().any(|(pin, _)| pin.to_string() == *name)
-        {
-            return self.backups(cluster).await;
-        }
-        let window = SearchWindow::new(target, now);
-        self.list_backups(cluster, Vec::new(), &[], Some(window)).await
+    ) -> BoxFuture<'a, Result<Listing, RepositoryError>> {
+        Box::pin(async move {
+            // The window selects by backup name, so it would miss the backup of a pin.
+            if let Target::Name(name) = target
+                && name.parse::<BackupId>().is_err()
+                && self
+                    .read_pins(cluster)
+                    .await?
+                    .pins
+                    .iter()
+                    .any(|(pin, _)| pin.to_string() == *name)
+            {
+                return self.backups(cluster).await;
+            }
+            let window = SearchWindow::new(target, now);
+            self.list_backups(cluster, Vec::new(), &[], Some(window)).await
+        })
     }
 
     /// Reads the manifests of the backups whose names match. Unreadable ones are omitted.

@@ -21,7 +21,7 @@ use crate::{
 };
 use advice::{Advice, Explain, FailureKind, advise};
 use durable::random_id;
-use futures::{StreamExt, TryStreamExt};
+use futures::{StreamExt, TryStreamExt, future::BoxFuture};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use stores::{REQUESTS_PARALLEL, Store, StoreError};
@@ -248,21 +248,26 @@ impl Explain for RepositoryError {
 
 impl Repository {
     /// Opens an existing repository, with or without its marker. Writes nothing.
-    pub async fn open(store: Store) -> Result<Self, RepositoryError> {
-        let url = store.url().to_owned();
-        match Self::find(store.clone(), Timestamp::now(), None).await {
-            Err(RepositoryError::NotARepository { .. }) => {
-                Err(RepositoryError::NotARepository { url, view: store.find_hidden(MARKER).await })
+    pub fn open(store: Store) -> BoxFuture<'static, Result<Self, RepositoryError>> {
+        Box::pin(async move {
+            let url = store.url().to_owned();
+            match Self::find(store.clone(), Timestamp::now(), None).await {
+                Err(RepositoryError::NotARepository { .. }) => {
+                    Err(RepositoryError::NotARepository {
+                        url,
+                        view: store.find_hidden(MARKER).await,
+                    })
+                }
+                Err(error) if error.is_garbage() => {
+                    let view = match store.find_hidden(MARKER).await {
+                        None => store.find_hidden("").await,
+                        view => view,
+                    };
+                    Err(view.map_or(error, |view| RepositoryError::Overwritten { url, view }))
+                }
+                found => found,
             }
-            Err(error) if error.is_garbage() => {
-                let view = match store.find_hidden(MARKER).await {
-                    None => store.find_hidden("").await,
-                    view => view,
-                };
-                Err(view.map_or(error, |view| RepositoryError::Overwritten { url, view }))
-            }
-            found => found,
-        }
+        })
     }
 
     /// Without a marker, the ID is the one in the writer claims, or else `known`, or else new.

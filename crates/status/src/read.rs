@@ -6,7 +6,11 @@ use crate::{
 };
 use advice::{Explain, FailureKind, advise};
 use etcd_live::one_line;
-use futures::{StreamExt, future::join_all, stream};
+use futures::{
+    StreamExt,
+    future::{BoxFuture, join_all},
+    stream,
+};
 use jiff::Timestamp;
 use repository::{
     ClusterName, Repository, RepositoryError,
@@ -120,24 +124,29 @@ impl StatusSource {
 }
 
 /// Reports on the clusters in these repositories. A failure of one does not affect the others.
-pub async fn read_status(sources: Vec<StatusSource>, options: &StatusOptions) -> StatusReport {
-    let configured = sources.iter().flat_map(|source| &source.configured);
-    let reader = StatusReader {
-        options,
-        configured: configured.map(|cluster| cluster.name.clone()).collect(),
-        permits: Semaphore::new(CLUSTERS_PARALLEL),
-    };
-    let reads: Vec<_> = sources.into_iter().map(|source| reader.read_source(source)).collect();
-    let mut results = stream::iter(reads).buffer_unordered(REPOSITORIES_PARALLEL);
-    let (mut clusters, mut unconfigured) = (Vec::new(), Vec::new());
-    while let Some((judged, skipped)) = results.next().await {
-        clusters.extend(judged);
-        unconfigured.extend(skipped);
-    }
-    clusters.sort_by_cached_key(|status| (status.cluster.clone(), status.repository.clone()));
-    unconfigured.sort_by_cached_key(|other| (other.cluster.clone(), other.repository.clone()));
-    let protected = !clusters.is_empty() && clusters.iter().all(|status| status.protected);
-    StatusReport { checked_at: Timestamp::now(), protected, clusters, unconfigured }
+pub fn read_status(
+    sources: Vec<StatusSource>,
+    options: &StatusOptions,
+) -> BoxFuture<'_, StatusReport> {
+    Box::pin(async move {
+        let configured = sources.iter().flat_map(|source| &source.configured);
+        let reader = StatusReader {
+            options,
+            configured: configured.map(|cluster| cluster.name.clone()).collect(),
+            permits: Semaphore::new(CLUSTERS_PARALLEL),
+        };
+        let reads: Vec<_> = sources.into_iter().map(|source| reader.read_source(source)).collect();
+        let mut results = stream::iter(reads).buffer_unordered(REPOSITORIES_PARALLEL);
+        let (mut clusters, mut unconfigured) = (Vec::new(), Vec::new());
+        while let Some((judged, skipped)) = results.next().await {
+            clusters.extend(judged);
+            unconfigured.extend(skipped);
+        }
+        clusters.sort_by_cached_key(|status| (status.cluster.clone(), status.repository.clone()));
+        unconfigured.sort_by_cached_key(|other| (other.cluster.clone(), other.repository.clone()));
+        let protected = !clusters.is_empty() && clusters.iter().all(|status| status.protected);
+        StatusReport { checked_at: Timestamp::now(), protected, clusters, unconfigured }
+    })
 }
 
 struct StatusReader<'a> {

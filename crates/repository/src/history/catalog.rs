@@ -12,7 +12,7 @@ use crate::{
     listing::{ListedBackup, Listing},
     repository::{FORMAT, accept_existing, create_json, read_json},
 };
-use futures::{StreamExt, stream};
+use futures::{StreamExt, future::BoxFuture, stream};
 use jiff::{SignedDuration, Timestamp};
 use serde::de::DeserializeOwned;
 use std::collections::BTreeSet;
@@ -294,8 +294,11 @@ impl HistoryCatalog {
 
 impl Repository {
     /// Lists the history of a cluster. No segment is opened.
-    pub async fn history(&self, cluster: &ClusterName) -> Result<HistoryCatalog, RepositoryError> {
-        self.start_history_listing(cluster).await?.list_all().await
+    pub fn history<'a>(
+        &'a self,
+        cluster: &'a ClusterName,
+    ) -> BoxFuture<'a, Result<HistoryCatalog, RepositoryError>> {
+        Box::pin(async move { self.start_history_listing(cluster).await?.list_all().await })
     }
 
     pub(super) async fn build_catalog(

@@ -11,7 +11,7 @@ use super::{
     succession::sort_by_last_live,
 };
 use crate::{ClusterName, Repository, RepositoryError, layout::history_folder};
-use futures::future::try_join_all;
+use futures::future::{BoxFuture, try_join_all};
 use jiff::{SignedDuration, Timestamp};
 use stores::{StoreError, StoredObject};
 use units::Revision;
@@ -259,16 +259,21 @@ impl Repository {
     }
 
     /// Lists the history from this revision on. A long history's earlier segments may be omitted.
-    pub async fn list_history_since(
-        &self,
-        cluster: &ClusterName,
+    pub fn list_history_since<'a>(
+        &'a self,
+        cluster: &'a ClusterName,
         revision: Revision,
-    ) -> Result<HistoryCatalog, RepositoryError> {
-        let lister = self.start_history_listing(cluster).await?;
-        match lister.list_around(&[RevisionRange { after: revision, last: Revision::MAX }]).await? {
-            Some(catalog) => Ok(catalog),
-            None => lister.list_all().await,
-        }
+    ) -> BoxFuture<'a, Result<HistoryCatalog, RepositoryError>> {
+        Box::pin(async move {
+            let lister = self.start_history_listing(cluster).await?;
+            match lister
+                .list_around(&[RevisionRange { after: revision, last: Revision::MAX }])
+                .await?
+            {
+                Some(catalog) => Ok(catalog),
+                None => lister.list_all().await,
+            }
+        })
     }
 
     /// Lists a long history from shortly before the cluster's current revision, which is enough to
