@@ -44,12 +44,19 @@ mkdir -p "$objects"
 names=$(realpath "$objects")/names-$(sha256sum "$work/names.o" | cut -c1-12).o
 mv "$work/names.o" "$names"
 
-# The object goes to the last link alone: as one of RUSTFLAGS it would have every dependency built again.
-RUSTFLAGS="${RUSTFLAGS:-} -C target-feature=+crt-static" \
-  cargo rustc --locked --release --quiet --package lifeboat --bin lifeboat --target "$target" -- \
-  -C link-arg="$names"
+link=(-C link-arg="$names")
+# Packed relocations make the file smaller. The C library must be able to apply them.
+glibc=$(getconf GNU_LIBC_VERSION)
+if [ "$target" = "$host" ] && [ "$arch" = amd64 ] && [ "${glibc##*.}" -ge 36 ]; then
+  link+=(-C 'link-arg=-Wl,-z,pack-relative-relocs')
+fi
 
-built=${CARGO_TARGET_DIR:-target}/$target/release/lifeboat
+# These go to the last link alone: as RUSTFLAGS they would have every dependency built again.
+RUSTFLAGS="${RUSTFLAGS:-} -C target-feature=+crt-static" \
+  cargo rustc --locked --profile published --quiet --package lifeboat --bin lifeboat --target "$target" -- \
+  "${link[@]}"
+
+built=${CARGO_TARGET_DIR:-target}/$target/published/lifeboat
 # An interpreter is the dynamic linker: a static binary has none.
 elf=$(readelf --program-headers --dynamic --wide "$built")
 [[ $elf != *INTERP* ]] || die "$built asks for a dynamic linker"

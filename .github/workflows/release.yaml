@@ -17,7 +17,7 @@ jobs:
       matrix:
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
     runs-on: ${{ matrix.runner }}
-    timeout-minutes: 60
+    timeout-minutes: 120
     # The binary contains the build machine's glibc, and Debian 12's is the tested one.
     container: rust:1.95-bookworm
     steps:
