@@ -129,7 +129,7 @@ impl PruneArgs {
                 place.store.check_writable()?;
             }
             let repository = Repository::open(place.store).await?;
-            let recipients = place.settings.as_ref().map(|it| it.encoding.recipients.keys());
+            let is_url = place.settings.is_none();
             let of_place = place.settings.map(|settings| settings.retention);
             let filter = BackupFilter { clusters: self.clusters.clone(), since: None, until: None };
             if let Some(target) = &self.began_anew {
@@ -152,8 +152,11 @@ impl PruneArgs {
                 }
                 let of_cluster = configured.and_then(|configured| configured.retention.clone());
                 let policy = self.policy.clone().over(of_cluster.or(of_place.clone()));
-                // The recipients are those of the clusters that this host backs up.
-                let recipients = configured.and(recipients.clone()).unwrap_or_default();
+                // A URL may lead to any of the cluster's repositories.
+                let names = configured.iter().flat_map(|it| &it.repositories);
+                let names = names.filter(|name| is_url || **name == place.name);
+                let sections = names.filter_map(|name| config.as_ref()?.repository(name));
+                let recipients = sections.flat_map(|it| it.recipients.clone()).collect();
                 let pruned = self.prune(context, &repository, &cluster, &policy, recipients);
                 if let Err(error) = pruned.await {
                     // One cluster that fails does not keep the others; the last failure is told at the end.

@@ -61,7 +61,9 @@ impl Explain for PruneError {
                 )
             }
             Self::KeysReplaced { .. } => {
-                advise!("set this host's `recipients` to those in the other host's config file")
+                advise!(
+                    "set this host's `recipients` to those in the other host's config file, and reload the daemon if it runs"
+                )
             }
             Self::Repository(source) => source.advice(),
         }
