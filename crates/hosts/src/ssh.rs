@@ -281,7 +281,7 @@ impl RemoteHost {
         if self.is_local {
             command = local::shell();
         }
-        // Ctrl-C reaches all programs of the terminal's foreground group. In a group of its own, ssh goes on until we end it.
+        // In its own process group, ssh does not receive the terminal's Ctrl-C.
         command.arg(line).stderr(Stdio::piped()).process_group(0);
         command
     }

@@ -284,11 +284,15 @@ impl RecoveryRun<'_> {
         let on_wait = |why: &str| {
             watcher(RunEvent::Waiting { label: label.clone(), why: why.to_owned() });
         };
-        let script = || remote.run_script_within(&text, seconds, &on_wait);
+        let script = || async {
+            let stdout = remote.run_script_within(&text, seconds, &on_wait).await?;
+            let mut marks = [DONE, ALREADY_DONE].into_iter();
+            let mark = marks.find(|mark| stdout.trim_end().ends_with(mark));
+            mark.ok_or_else(|| remote.unexpected_answer(&stdout))
+        };
         match self.fleet.retry(remote, script).await {
-            Ok(stdout) => {
-                let already = stdout.trim_end().ends_with(ALREADY_DONE);
-                debug_assert!(already || stdout.trim_end().ends_with(DONE), "{stdout}");
+            Ok(mark) => {
+                let already = mark == ALREADY_DONE;
                 watcher(RunEvent::Done { label: label.clone(), already });
                 Ok((label, already))
             }

@@ -68,6 +68,7 @@ impl Shell {
         on_wait: &(dyn Fn(&str) + Send + Sync),
     ) -> Result<String, HostError> {
         if let Some(answer) = self.exchange(script, on_wait).await.map_err(HostError::NoSsh)? {
+            self.errors.clear();
             return Ok(answer);
         }
         let status = loop {
@@ -96,7 +97,9 @@ impl Shell {
         // `printf` is built in, so no process list shows the script. Nothing in the braces runs
         // until all of it has arrived.
         let command = format!(
-            "{{ echo {separator}; echo {separator} >&2; printf %s {} | sh -s || exit; echo {separator}; }}\n",
+            "{{ echo {separator}; echo {separator} >&2\n\
+             {{ printf %s {} || echo 'exit 1'; }} | sh -s || exit\n\
+             echo {separator}; }}\n",
             quote(&format!("{EXTEND_PATH}{script}"))
         );
         let send = async {
