@@ -1,8 +1,9 @@
 //! Encrypts many small age files with one key exchange, which costs far more than such a file.
 //!
-//! The files have the same header, and so the same file key. Each has a random nonce, from which age
-//! derives the key of its payload. The age crate cannot reuse a header, so the payload is written
-//! here, as <https://age-encryption.org/v1> specifies it.
+//! The files have the same header, and so the same file key, although
+//! <https://age-encryption.org/v1> requires a new one for each. They are parts of one stream for the
+//! same recipients, and each payload's key is derived with its own random nonce, so no key and
+//! nonce repeat. The age crate cannot reuse a header, so the payload is written here.
 
 use crate::seal::{SealError, Sealer, read_header};
 use age::secrecy::ExposeSecret;

@@ -50,7 +50,7 @@ impl HistoryAccess {
         plan: Option<&'a ReplayPlan>,
         watcher: &'a Watcher,
     ) -> BoxFuture<'a, Result<FetchedPoint, HistoryError>> {
-        Box::pin(async move { self.fetch_for(ReplayPurpose::Snapshot, base, plan, watcher).await })
+        Box::pin(self.fetch_for(ReplayPurpose::Snapshot, base, plan, watcher))
     }
 
     /// The same for a restore on this machine. A replayed database gets no digest then: that would take a fifth of the time, and
@@ -61,7 +61,7 @@ impl HistoryAccess {
         plan: Option<&'a ReplayPlan>,
         watcher: &'a Watcher,
     ) -> BoxFuture<'a, Result<FetchedPoint, HistoryError>> {
-        Box::pin(async move { self.fetch_for(ReplayPurpose::Database, base, plan, watcher).await })
+        Box::pin(self.fetch_for(ReplayPurpose::Database, base, plan, watcher))
     }
 
     pub(crate) async fn fetch_for(
