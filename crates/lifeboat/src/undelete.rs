@@ -122,8 +122,14 @@ impl UndeleteArgs {
             None if self.raw && self.replace => Err(Failure::new(
                 Exit::Usage,
                 "--raw never overwrites a key, so it cannot be used with --replace",
-                "omit --replace: with --at, the plan shows the command that reverts a key which \
-                 differs; `lifeboat inspect versions KEY` lists its points",
+                format!(
+                    "to revert a plain key, find its point with `lifeboat inspect versions KEY`, \
+                     then run `{}`",
+                    inspect::format_put_command(
+                        "lifeboat inspect get KEY --at POINT",
+                        "etcdctl put KEY"
+                    )
+                ),
             )),
             None if self.raw => self.write_to_etcd(context, &selection),
             None if self.stuck => self.cancel_in_etcd(context, &selection),
