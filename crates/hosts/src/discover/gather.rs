@@ -141,6 +141,7 @@ impl HostInventory {
                 self.process(name).environment = lines().filter(|l| !l.is_empty()).collect();
             }
             "about" => self.process(name).properties = Properties::parse(text),
+            "exited" => drop(self.processes.remove(&name)),
             "dir" => drop(self.directories.insert(name, Properties::parse(text))),
             "cert" => drop(self.certificates.insert(name, Properties::parse(text))),
             "version" => drop(self.versions.insert(name, text.to_owned())),
@@ -225,6 +226,25 @@ mod tests {
         let inventory = HostInventory::parse(&run(&["sh", "-s"], &gather_script([]))).unwrap();
         assert!(inventory.system.get("hostname").is_some());
         assert!(inventory.system.get("time").unwrap().parse::<u64>().unwrap() > 1_700_000_000);
+    }
+
+    #[test]
+    fn an_etcd_that_has_exited_is_not_listed() {
+        use rustix::process::{Pid, WaitId, WaitIdOptions, waitid};
+        let dir = tempfile::tempdir().unwrap();
+        std::os::unix::fs::symlink("/bin/sh", dir.path().join("etcd")).unwrap();
+        let mut etcd = Command::new(dir.path().join("etcd")).stdin(Stdio::piped()).spawn().unwrap();
+        let pid = Pid::from_child(&etcd);
+        let is_listed = || {
+            let inventory = HostInventory::parse(&run(&["sh", "-s"], &gather_script([]))).unwrap();
+            inventory.processes.contains_key(&pid.as_raw_nonzero().to_string())
+        };
+        assert!(is_listed());
+        etcd.kill().unwrap();
+        // Until it is reaped, it keeps its name in /proc.
+        waitid(WaitId::Pid(pid), WaitIdOptions::EXITED | WaitIdOptions::NOWAIT).unwrap();
+        assert!(!is_listed());
+        etcd.wait().unwrap();
     }
 
     #[test]

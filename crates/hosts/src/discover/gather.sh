@@ -252,7 +252,9 @@ process() { # PROC: arguments one a line, etcd's variables, and where its folder
   [ "$(readlink "$1/ns/mnt")" = "$(readlink /proc/self/ns/mnt)" ] || {
     section mounts "$pid"
     body <"$1/mountinfo"
-  }
+  } 2>/dev/null
+  # An etcd in a crash loop can exit while it is read. Its command line is the first thing to go.
+  [ -n "$(head -c 1 "$1/cmdline" 2>/dev/null)" ] || section exited "$pid"
 }
 
 # What a program says of its version; `version_of`, set before this text, runs none but etcd.
