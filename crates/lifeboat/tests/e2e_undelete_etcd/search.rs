@@ -17,7 +17,8 @@ fn back_up(cluster: &Cluster, target: &Target) {
 fn bash(target: &Target, line: &str) -> Run {
     let directory = Path::new(env!("CARGO_BIN_EXE_lifeboat")).parent().unwrap();
     let mut bash = Command::new("/bin/bash");
-    bash.args(["-c", line]).env_clear().env("PATH", directory).current_dir(&target.directory);
+    let path = format!("{}:/usr/bin:/bin", directory.display());
+    bash.args(["-c", line]).env_clear().env("PATH", path).current_dir(&target.directory);
     Run::of(&mut bash)
 }
 
@@ -51,7 +52,7 @@ fn the_last_line_reports_a_value_that_may_not_be_the_deleted_one() {
     let command = repeated.split("to replace it: ").nth(1).unwrap().lines().next().unwrap();
     let put = bash(
         &target,
-        &format!(r#"etcdctl() {{ read -r v; echo "$ETCDCTL_ENDPOINTS $* $v"; }}; {command}"#),
+        &format!(r#"etcdctl() {{ echo "$ETCDCTL_ENDPOINTS $* $(cat)"; }}; {command}"#),
     );
     assert_eq!(put.ok().stdout, format!("{} put /app/it's second\n", cluster.client_url(0)));
 
