@@ -4,15 +4,17 @@ use crate::{
     SetupError,
     service::{self, UNIT},
 };
+use etcd_live::http_get;
 use jiff::Timestamp;
 use serde::Deserialize;
 use settings::{ClusterSettings, HISTORY_LAG_ALLOWED, Settings};
 use std::{
-    io::{self, Read, Write},
-    net::{SocketAddr, TcpStream},
+    io,
+    net::SocketAddr,
     path::PathBuf,
     time::{Duration, Instant},
 };
+use tokio::{net::TcpStream, time::timeout};
 use userfile::Secret;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -73,11 +75,11 @@ impl ServiceMonitor {
     }
 
     /// Whether the running service reports an error, or does not respond.
-    pub(crate) fn reports_error(&self) -> bool {
+    pub(crate) async fn reports_error(&self) -> bool {
         let has_error = |status: &ServiceStatus| {
             status.error.is_some() || status.history.as_ref().is_some_and(|h| h.error.is_some())
         };
-        !self.fetch().is_ok_and(|all| !all.is_empty() && !all.iter().any(has_error))
+        !self.fetch().await.is_ok_and(|all| !all.is_empty() && !all.iter().any(has_error))
     }
 
     /// Waits for a service that was just started, and asks it for a backup if none is due.
@@ -89,7 +91,7 @@ impl ServiceMonitor {
             if is_interrupted() {
                 return Err(SetupError::Interrupted);
             }
-            let response = self.fetch();
+            let response = self.fetch().await;
             // Checked after the request, so that no other process on that port is believed.
             if process == "0" || service::property("MainPID")? != process {
                 return Err(SetupError::ServiceStopped { log: service::read_log() });
@@ -167,29 +169,23 @@ impl ServiceMonitor {
         Ok((!is_recorded).then(|| failure("record history", error.unwrap_or_else(timed_out))))
     }
 
-    fn fetch(&self) -> io::Result<Vec<ServiceStatus>> {
-        self.get("/readyz")?;
-        let mut all: Vec<ServiceStatus> = serde_json::from_str(&self.get("/status")?)?;
+    async fn fetch(&self) -> io::Result<Vec<ServiceStatus>> {
+        timeout(REQUEST_TIMEOUT, self.get("/readyz")).await??;
+        let body = timeout(REQUEST_TIMEOUT, self.get("/status")).await??;
+        let mut all: Vec<ServiceStatus> = serde_json::from_str(&body)?;
         all.retain(|status| status.cluster == self.cluster.name.as_str());
         Ok(all)
     }
 
-    /// HTTP/1.0 has no chunked bodies, and a socket of our own ignores proxy variables.
-    fn get(&self, path: &str) -> io::Result<String> {
-        let mut request = format!("GET {path} HTTP/1.0\r\n");
-        if let Some(file) = &self.token_file {
-            request += &format!("Authorization: Bearer {}\r\n", Secret::read(file)?.reveal());
-        }
-        let mut stream = TcpStream::connect_timeout(&self.address, REQUEST_TIMEOUT)?;
-        stream.set_read_timeout(Some(REQUEST_TIMEOUT))?;
-        stream.write_all(format!("{request}\r\n").as_bytes())?;
-        let mut response = String::new();
-        stream.read_to_string(&mut response)?;
-        match response.split_once("\r\n\r\n") {
-            Some((head, body)) if head.split(' ').nth(1) == Some("200") => Ok(body.to_owned()),
-            _ => {
-                Err(io::Error::other(format!("{path}: {}", response.lines().next().unwrap_or(""))))
-            }
+    async fn get(&self, path: &str) -> io::Result<String> {
+        let token = self.token_file.as_deref().map(Secret::read).transpose()?;
+        let (host, bearer) =
+            (self.address.to_string(), token.map(|it| format!("Bearer {}", it.reveal())));
+        let mut headers = vec![("host", host.as_str())];
+        headers.extend(bearer.as_deref().map(|it| ("authorization", it)));
+        match http_get(TcpStream::connect(self.address).await?, path, &headers, usize::MAX).await? {
+            (200, body) => Ok(body),
+            (code, _) => Err(io::Error::other(format!("{path}: HTTP status {code}"))),
         }
     }
 }

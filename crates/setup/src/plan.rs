@@ -95,7 +95,9 @@ impl SetupPlan {
         let monitor = request.with_service.then(|| draft.plan_service()).transpose()?;
         draft.changes.retain(Change::is_needed);
         if let Some(monitor) = &monitor
-            && (!draft.changes.is_empty() || !service::is_current()? || monitor.reports_error())
+            && (!draft.changes.is_empty()
+                || !service::is_current()?
+                || monitor.reports_error().await)
         {
             draft.changes.push(Change::StartService);
         }

@@ -2,15 +2,12 @@
 //! not report.
 
 use super::Connection;
-use crate::{DialError, LiveError, Request, Status};
+use crate::{DialError, LiveError, Request, Status, http_get};
 use std::sync::{Arc, atomic::Ordering};
-use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    time::timeout,
-};
+use tokio::time::timeout;
 
 /// `/metrics` has less than 1 MB, also with `--metrics extensive`.
-const RESPONSE_BYTES_MAX: u64 = 4 << 20;
+const RESPONSE_BYTES_MAX: usize = 4 << 20;
 
 /// A member's Prometheus metrics.
 #[derive(Clone, Debug, Default)]
@@ -69,17 +66,16 @@ impl Connection {
         let response = timeout(self.command_timeout, self.exchange(path))
             .await
             .map_err(|_| self.peer.silent(Request::Http, self.command_timeout))??;
-        self.is_grpc_only.store(!response.starts_with("HTTP/1."), Ordering::Relaxed);
-        let (head, body) = response.split_once("\r\n\r\n").unwrap_or_default();
-        Ok(head.split(' ').nth(1).and_then(|code| Some((code.parse().ok()?, body.to_owned()))))
+        self.is_grpc_only.store(response.is_none(), Ordering::Relaxed);
+        Ok(response)
     }
 
-    /// Returns whatever the server sends before it closes the connection.
-    async fn exchange(&self, path: &str) -> Result<String, LiveError> {
+    /// Returns `None` if the server does not respond with HTTP/1.
+    async fn exchange(&self, path: &str) -> Result<Option<(u16, String)>, LiveError> {
         let endpoint = self.endpoint();
-        let mut socket = match self.dialer.dial_http1(endpoint).await {
+        let socket = match self.dialer.dial_http1(endpoint).await {
             Ok(socket) => socket,
-            Err(DialError::Tls(_) | DialError::Handshake(_)) => return Ok(String::new()),
+            Err(DialError::Tls(_) | DialError::Handshake(_)) => return Ok(None),
             Err(error) => {
                 let (endpoint, source) = (endpoint.clone(), Arc::new(error));
                 return Err(LiveError::Unreachable { endpoint, source });
@@ -87,14 +83,7 @@ impl Connection {
         };
         let uri = endpoint.uri(false);
         let host = uri.authority().map_or("localhost", |authority| authority.as_str());
-        // HTTP/1.0 rules out chunked encoding and keep-alive.
-        let request = format!("GET {path} HTTP/1.0\r\nHost: {host}\r\n\r\n");
-        let mut response = Vec::new();
-        if socket.write_all(request.as_bytes()).await.is_ok() && socket.flush().await.is_ok() {
-            // A server may reset the connection after its response.
-            let _ = socket.take(RESPONSE_BYTES_MAX).read_to_end(&mut response).await;
-        }
-        Ok(String::from_utf8_lossy(&response).into_owned())
+        Ok(http_get(socket, path, &[("host", host)], RESPONSE_BYTES_MAX).await.ok())
     }
 }
 

@@ -17,13 +17,13 @@ use crate::{
     secrets,
     store::KnownRepository,
 };
+use etcd_live::http_get;
 use jiff::Timestamp;
 use jobs::capture::CaptureSummary;
 use k8s_openapi::api::{apps::v1::Deployment, core::v1::Pod};
 use kube::{Resource, ResourceExt};
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
     time::{Instant, timeout},
 };
@@ -43,7 +43,7 @@ const LIST_TIMEOUT: Duration = Duration::from_secs(20);
 const POLL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The schedule's author chooses the image, so the response is not trusted.
-const RESPONSE_BYTES_MAX: u64 = 64 << 10;
+const RESPONSE_BYTES_MAX: usize = 64 << 10;
 
 const POD_UNREACHABLE: &str = "PodUnreachable";
 
@@ -282,16 +282,11 @@ fn status_address(pod: &Pod) -> Option<SocketAddr> {
     Some(SocketAddr::new(pod.status.as_ref()?.pod_ip.as_ref()?.parse().ok()?, port))
 }
 
-/// One plain request, which follows no redirect and uses no proxy.
 async fn fetch_report(pod: &Pod, schedule_uid: &str) -> io::Result<PodReport> {
     let address = status_address(pod).ok_or_else(|| io::Error::other("it has no address"))?;
-    let mut stream = TcpStream::connect(address).await?;
-    let request = format!("GET /status HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
-    stream.write_all(request.as_bytes()).await?;
-    let mut response = String::new();
-    stream.take(RESPONSE_BYTES_MAX).read_to_string(&mut response).await?;
-    let body = response.split_once("\r\n\r\n").map(|(_, body)| body);
-    let report = body.and_then(|body| serde_json::from_str::<PodReport>(body).ok());
+    let (stream, host) = (TcpStream::connect(address).await?, address.to_string());
+    let (_, body) = http_get(stream, "/status", &[("host", &host)], RESPONSE_BYTES_MAX).await?;
+    let report = serde_json::from_str::<PodReport>(&body).ok();
     let report = report.filter(|report| report.schedule_uid == schedule_uid);
     report.ok_or_else(|| io::Error::other("the response is not that of this capture"))
 }
