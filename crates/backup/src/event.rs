@@ -48,8 +48,8 @@ pub enum Event {
     Replayed(Box<StateReport>),
     /// The release command has run. It runs before and after each volume snapshot.
     VolumeReleased(Result<(), String>),
-    /// The snapshot is read again without its last WAL entries; see [`Event::UNCONFIRMED`].
-    VolumeUnconfirmed,
+    /// A warning about how the volume snapshot is read.
+    VolumeWarning(&'static str),
     /// All is there; it is being proved.
     Verifying,
     /// Something was found wrong.
@@ -123,12 +123,6 @@ pub enum Event {
     KeysReplaced { repository: usize, backup: repository::BackupId },
     /// A repository has no backup of this run.
     RepositoryFailed { repository: usize, why: String },
-}
-
-impl Event {
-    /// Describes [`Event::VolumeUnconfirmed`].
-    pub const UNCONFIRMED: &str = "the cluster failed or changed its leader during the backup, so \
-        the volume snapshot's last writes are omitted: they may never have been committed";
 }
 
 /// Whom to tell. May be called from any thread, and often: it must not wait.

@@ -38,7 +38,7 @@ pub use builder::{
 pub use check::{BucketStart, Check, Key, Summary, VIOLATIONS_PER_PAGE_MAX, Violation, Visitor};
 pub use db::Db;
 pub use error::{BoltError, ElementDefect, PageDefect};
-pub use map::{Mapped, catch_read_faults};
+pub use map::Mapped;
 pub use meta::{Meta, MetaDefect};
 pub use page::{
     BUCKET_HEADER_BYTES, DEPTH_MAX, ELEMENT_BYTES, ELEMENTS_MAX, KEY_BYTES_MAX, PAGE_HEADER_BYTES,

@@ -6,16 +6,13 @@
 //! * A mapped file can be taken away under its reader: if it shrinks, or if its disk fails, the next
 //!   touch of a lost page is a SIGBUS, which by default kills the process without a word. The first
 //!   [`Mapped`] installs a handler that writes one line to stderr and exits with code 1. Work that
-//!   must survive such a failure runs in [`catch_read_faults`].
+//!   must survive such a failure reads a copy: [`Mapped::copy_to`].
 
-use std::cell::{Cell, RefCell};
 use std::fs::File;
-use std::io;
-use std::mem::ManuallyDrop;
+use std::io::{self, Seek};
 use std::num::NonZeroU64;
 use std::ops::Deref;
-use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
-use std::sync::{Arc, Once};
+use std::sync::Once;
 
 use rustix::fs::Advice;
 
@@ -25,34 +22,13 @@ const WINDOW_BYTES: usize = 1 << 20;
 /// Pages of the smallest OS page size in a window.
 const WINDOW_PAGES_MAX: usize = WINDOW_BYTES / 4096;
 
-thread_local! {
-    /// The files that this thread has mapped within [`catch_read_faults`]. Without a destructor,
-    /// the signal handler can read it without allocating.
-    static GUARDED: ManuallyDrop<RefCell<Option<Vec<Arc<memmap2::Mmap>>>>> =
-        const { ManuallyDrop::new(RefCell::new(None)) };
-    static HAS_FAULTED: Cell<bool> = const { Cell::new(false) };
-}
-
-/// Runs `work`, and returns `None` instead of ending the process if a mapped file cannot be read.
-///
-/// This covers the files that `work` maps and reads on the calling thread. After a fault, the whole
-/// file reads as zeros, so the result or panic of `work` is discarded, and so must be its output.
-/// Calls cannot be nested.
-pub fn catch_read_faults<T>(work: impl FnOnce() -> T) -> Option<T> {
-    let outer = GUARDED.with(|maps| maps.replace(Some(Vec::new())));
-    assert!(outer.is_none(), "calls are not nested");
-    let result = catch_unwind(AssertUnwindSafe(work));
-    GUARDED.with(|maps| maps.take());
-    (!HAS_FAULTED.take()).then(|| result.unwrap_or_else(|panic| resume_unwind(panic)))
-}
-
 /// A file mapped into memory, read-only.
 ///
 /// The file must not be written to as long as it is mapped: map files that are finished, or that are
 /// locked against writers.
 pub struct Mapped {
     /// `None` for an empty file, which cannot be mapped.
-    map: Option<Arc<memmap2::Mmap>>,
+    map: Option<memmap2::Mmap>,
     file: File,
 }
 
@@ -66,11 +42,17 @@ impl Mapped {
             return Ok(Mapped { map: None, file });
         }
         // SAFETY: callers map finished or locked files (see the type), so the bytes behind the slice do
-        // not change. If the file shrinks all the same, touching what is gone ends the process, or
-        // voids the work of `catch_read_faults`.
-        let map = Arc::new(unsafe { memmap2::Mmap::map(&file)? });
-        GUARDED.with(|maps| maps.borrow_mut().iter_mut().for_each(|it| it.push(Arc::clone(&map))));
+        // not change. If the file shrinks all the same, touching what is gone ends the process.
+        let map = unsafe { memmap2::Mmap::map(&file)? };
         Ok(Mapped { map: Some(map), file })
+    }
+
+    /// Copies the file to the empty file `copy`, and maps that. A disk failure is then an error.
+    pub fn copy_to(&self, mut copy: &File) -> io::Result<Mapped> {
+        let mut file = &self.file;
+        file.rewind()?;
+        io::copy(&mut file, &mut copy)?;
+        Self::open(copy)
     }
 
     /// Whether the whole file is in the page cache, so that reading it in any order is fast.
@@ -108,7 +90,7 @@ impl Deref for Mapped {
     type Target = [u8];
 
     fn deref(&self) -> &[u8] {
-        self.map.as_deref().map(Deref::deref).unwrap_or_default()
+        self.map.as_deref().unwrap_or_default()
     }
 }
 
@@ -164,23 +146,7 @@ fn install_sigbus_handler() -> io::Result<()> {
 const SIGBUS_MESSAGE: &str = "error: a mapped file could not be read: it shrank or its disk failed while \
 it was in use\nhelp: check the disk and the kernel log, and that nothing writes to the file, then try again\n";
 
-/// Replaces the guarded mapping that contains `address` with zeros. Returns false if there is none.
-#[expect(unsafe_code, reason = "no crate in use maps at a fixed address")]
-fn replace_guarded(address: *const u8) -> bool {
-    let replace = |map: &Arc<memmap2::Mmap>| {
-        let flags = libc::MAP_PRIVATE | libc::MAP_ANONYMOUS | libc::MAP_FIXED;
-        let start = map.as_ptr().cast_mut().cast();
-        // SAFETY: `GUARDED` keeps the mapping alive, so the range holds nothing else. It stays
-        // readable at the same length, and its owner unmaps it as before.
-        unsafe { libc::mmap(start, map.len(), libc::PROT_READ, flags, -1, 0) != libc::MAP_FAILED }
-    };
-    GUARDED.with(|maps| {
-        let Ok(maps) = maps.try_borrow() else { return false };
-        maps.iter().flatten().find(|map| map.as_ptr_range().contains(&address)).is_some_and(replace)
-    })
-}
-
-/// Ends the process with a reason, unless the mapping is guarded. Calls nothing but what is safe in a signal handler.
+/// Ends the process with a reason. Calls nothing but what is safe in a signal handler.
 #[expect(unsafe_code, reason = "a signal handler works with raw system calls")]
 extern "C" fn on_sigbus(
     signal: libc::c_int,
@@ -196,9 +162,6 @@ extern "C" fn on_sigbus(
             libc::signal(signal, libc::SIG_DFL);
             libc::raise(signal);
             return;
-        }
-        if replace_guarded((*info).si_addr().cast_const().cast()) {
-            return HAS_FAULTED.set(true);
         }
         libc::write(libc::STDERR_FILENO, SIGBUS_MESSAGE.as_ptr().cast(), SIGBUS_MESSAGE.len());
         libc::_exit(1);

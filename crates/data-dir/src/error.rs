@@ -34,6 +34,9 @@ pub enum OfflineError {
     /// A file could not be read.
     #[error("cannot read {}", path.display())]
     Io { path: PathBuf, source: io::Error },
+    /// The files of a volume snapshot could not be copied.
+    #[error("cannot copy the volume snapshot at {} to {}", path.display(), dir.display())]
+    Copy { path: PathBuf, dir: PathBuf, source: io::Error },
     /// The database is of no use, and nothing can take its place.
     #[error("{} is damaged, and no available source can rebuild its data exactly:\n  {}", path.display(), tried.join("\n  "))]
     NoState { path: PathBuf, tried: Vec<String> },
@@ -113,6 +116,7 @@ impl Explain for OfflineError {
         match self {
             Self::PartFile(error) => error.kind(),
             Self::InUse { .. } | Self::InsideDataDir { .. } => FailureKind::Refused,
+            Self::Copy { .. } => FailureKind::Cluster,
             Self::Interrupted => FailureKind::Interrupted,
             _ if self.is_damage() => FailureKind::Damaged,
             _ => FailureKind::Failed,
@@ -139,6 +143,9 @@ impl Explain for OfflineError {
                 advise!("run as the user that owns the data directory, or with sudo")
             }
             Self::Io { .. } => advise!("check the path and its disk"),
+            Self::Copy { .. } => advise!(
+                "check the kernel log; an LVM snapshot that runs out of space needs a larger size"
+            ),
             Self::Database { source: ReadError::Bolt(source), .. } => source.advice(),
             Self::NoLog { .. } => {
                 advise!(

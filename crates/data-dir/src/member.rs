@@ -31,6 +31,8 @@ pub struct StoppedMember {
     pub prefer_wal: bool,
     /// The keys for values that Kubernetes encrypts at rest. By default, `backups` is searched.
     pub keyring: Option<Keyring>,
+    /// If set, the files are first copied to this directory, because their volume may fail.
+    pub copy_dir: Option<PathBuf>,
 }
 
 /// How much of a stopped member's log is taken.

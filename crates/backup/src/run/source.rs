@@ -221,10 +221,7 @@ pub(super) async fn read_mounted_snapshot(
     stop: impl Future<Output = ()>,
 ) -> Result<(PreparedSource, Option<Replayed>), BackupError> {
     let (member, origin) = (member.clone(), Origin::Snapshot(cut));
-    let save = move |work: &BlockingWork| {
-        bolt::catch_read_faults(|| save_data_dir(&member, &origin, work))
-            .unwrap_or_else(|| Err(VolumeError::Unreadable { path: member.data_dir }.into()))
-    };
+    let save = move |work: &BlockingWork| save_data_dir(&member, &origin, work);
     run_blocking_until(options, watcher, stop, save).await
 }
 

@@ -34,7 +34,7 @@ use std::{
         },
     },
     panic::{AssertUnwindSafe, resume_unwind},
-    path::PathBuf,
+    path::{Path, PathBuf},
     pin::pin,
     time::Duration,
 };
@@ -44,6 +44,12 @@ use tokio::{
 };
 
 const POLL: Duration = Duration::from_millis(200);
+
+const UNCONFIRMED: &str = "the cluster failed or changed its leader during the backup, so the \
+    volume snapshot's last writes are omitted: they may never have been committed";
+
+const NOT_COPIED: &str = "reading the volume snapshot in place, so this process ends if the \
+    snapshot fails; to avoid that, give the spool three times the size of the database and the WAL";
 
 /// How long the cluster may take to commit the last entry of the snapshot's WAL.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(20);
@@ -107,9 +113,6 @@ pub enum VolumeError {
         "cannot back up from a volume snapshot: etcd has a CORRUPT alarm, so the member's data may be wrong"
     )]
     Corrupt,
-    /// A mapped file could not be read.
-    #[error("the volume snapshot at {} became unreadable during the backup", path.display())]
-    Unreadable { path: PathBuf },
 }
 
 impl Explain for VolumeError {
@@ -148,9 +151,6 @@ impl Explain for VolumeError {
             Self::NotAtomic => advise!("back up through etcd's API instead of a volume snapshot"),
             Self::Corrupt => advise!(
                 "find the corrupt member with `lifeboat doctor` and replace it; until then, back up through etcd's API, which compares the members"
-            ),
-            Self::Unreadable { .. } => advise!(
-                "check the kernel log; an LVM snapshot that runs out of space needs a larger size"
             ),
             Self::Stale { .. } => advise!(
                 "check that the snapshot is new, and that its member is running, healthy and among the endpoints"
@@ -201,8 +201,14 @@ impl Volume {
                 return Err(VolumeError::Missing { path }.into());
             }
             let cut = Cut { before: before.clone(), taken_at: None, is_file_copy: false };
+            // A mapped file that fails would end the process before the snapshot is released.
+            let copy_dir = self.can_copy_to(&options.spool_dir).then(|| options.spool_dir.clone());
+            if copy_dir.is_none() {
+                watcher.tell(Event::VolumeWarning(NOT_COPIED));
+            }
+            let member = StoppedMember { copy_dir, ..self.member.clone() };
             let (prepared, replayed) =
-                read_mounted_snapshot(&self.member, cut, options, watcher, stopped.clone()).await?;
+                read_mounted_snapshot(&member, cut, options, watcher, stopped.clone()).await?;
             let is_unconfirmed =
                 |it: &Replayed| !before.has_one_voter() && !before.has_committed(*it);
             let Some(replayed) = replayed.filter(is_unconfirmed) else {
@@ -214,8 +220,8 @@ impl Volume {
             }
             // Writes that never committed would outrank the cluster's real ones in every restore.
             drop(prepared);
-            watcher.tell(Event::VolumeUnconfirmed);
-            let member = StoppedMember { log: UseLog::Committed, ..self.member.clone() };
+            watcher.tell(Event::VolumeWarning(UNCONFIRMED));
+            let member = StoppedMember { log: UseLog::Committed, ..member };
             let cut =
                 Cut { taken_at: Some(before.at), before: before.clone(), is_file_copy: false };
             Ok(read_mounted_snapshot(&member, cut, options, watcher, stopped.clone()).await?.0)
@@ -270,6 +276,14 @@ impl Volume {
         let has_files = |dir: &PathBuf| dir.read_dir().is_ok_and(|mut it| it.next().is_some());
         let database = Some(self.member.database()).filter(|file| file.exists());
         database.or_else(|| Some(self.member.log_dir()).filter(has_files))
+    }
+
+    /// Whether `dir` has space for a copy of the files, the resulting snapshot, and a reserve.
+    fn can_copy_to(&self, dir: &Path) -> bool {
+        let segments = self.member.log_dir().read_dir().into_iter().flatten().flatten();
+        let files = segments.map(|entry| entry.path()).chain([self.member.database()]);
+        let bytes: u64 = files.filter_map(|file| Some(file.metadata().ok()?.len())).sum();
+        durable::free_space_at(dir).is_ok_and(|free| free / 3 >= bytes)
     }
 
     /// The lock is an abstract socket, because the daemon and a manual backup may share no

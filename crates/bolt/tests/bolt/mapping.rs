@@ -79,17 +79,9 @@ fn a_mapped_file_that_shrinks_ends_the_process_with_a_reason() {
 }
 
 #[test]
-fn a_read_fault_voids_only_the_work_that_catches_it() {
-    let read = |length, panics: bool| {
-        bolt::catch_read_faults(|| {
-            let file = file_of(&[1; 200_000]);
-            let mapped = Mapped::open(&file).unwrap();
-            file.set_len(length).unwrap();
-            let byte = std::hint::black_box(mapped[100_000]);
-            assert!(!panics, "a parser can panic if its input changes");
-            byte
-        })
-    };
-    assert_eq!([read(0, false), read(0, true), read(200_000, false)], [None, None, Some(1)]);
-    assert!(std::panic::catch_unwind(|| read(200_000, true)).is_err());
+fn a_copy_survives_the_loss_of_its_file() {
+    let file = file_of(&[1; 200_000]);
+    let copy = Mapped::open(&file).unwrap().copy_to(&file_of(&[])).unwrap();
+    file.set_len(0).unwrap();
+    assert!(*copy == [1; 200_000]);
 }

@@ -258,15 +258,35 @@ fn a_snapshot_that_cannot_be_read_fails_the_backup_and_is_released() {
     let cluster = start_etcd(Etcd::V3_6, 1);
     let settings = Settings::new(&yaml(&cluster, "5m"));
     // On a full tmpfs, reading a hole of a mapped file raises SIGBUS, as a failed device does.
-    let create = "mkdir snap; mount -t tmpfs -o size=4k none snap; echo >snap/full
-        mkdir -p snap/member/snap snap/member/wal; cd snap/member
-        truncate -s 1M snap/db wal/0000000000000000-0000000000000000.wal";
-    set_commands(&settings, create, "[ ! -e snap ] || { umount snap && rmdir snap; }");
-    let backup = command(&settings, "backup");
-    let mut unshare = Command::new("unshare");
-    unshare.args(["--map-root-user", "--mount"]).arg(backup.get_program()).args(backup.get_args());
-    Run::of(&mut unshare).code_is(1).stderr_has(&["became unreadable during the backup"]);
-    assert!(!settings.path("snap").exists());
+    // The start of the process's own memory gives an I/O error.
+    for (damage, code, error) in [
+        ("true", 3, "snap/member"),
+        ("ln -sf /proc/self/mem snap/db", 1, "an LVM snapshot that runs out of space"),
+    ] {
+        let create = format!(
+            "mkdir snap; mount -t tmpfs -o size=4k none snap; echo >snap/full
+            mkdir -p snap/member/snap snap/member/wal; cd snap/member
+            truncate -s 1M snap/db wal/0000000000000000-0000000000000000.wal; {damage}"
+        );
+        set_commands(&settings, &create, "[ ! -e snap ] || { umount snap && rmdir snap; }");
+        let backup = command(&settings, "backup");
+        let mut unshare = Command::new("unshare");
+        unshare.args(["--map-root-user", "--mount"]).arg(backup.get_program());
+        Run::of(unshare.args(backup.get_args())).code_is(code).stderr_has(&[error]);
+        assert!(!settings.path("snap").exists());
+    }
+}
+
+#[test]
+fn a_spool_without_space_for_a_copy_is_enough_for_a_backup() {
+    let cluster = start_etcd(Etcd::V3_6, 1);
+    let settings = Settings::new(&yaml(&cluster, "5m"));
+    set_commands(&settings, &cut(&cluster, 0), RELEASE);
+    let (backup, mut unshare) = (command(&settings, "backup"), Command::new("unshare"));
+    let mount = r#"mkdir -p "$0" && mount -t tmpfs -o size=32m none "$0" && exec "$@""#;
+    unshare.args(["--map-root-user", "--mount", "sh", "-c", mount]).arg(settings.path("spool"));
+    unshare.arg(backup.get_program()).args(backup.get_args());
+    Run::of(&mut unshare).ok().stderr_has(&["warning: reading the volume snapshot in place"]);
 }
 
 #[test]
