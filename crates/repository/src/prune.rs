@@ -53,9 +53,10 @@ pub struct PruneOptions {
     pub parallel: usize,
     /// Backups that started up to this time count as this cluster's, wherever they came from.
     pub adopted: Option<Timestamp>,
-    /// This host's configured recipients. Nothing is pruned if another host has replaced them,
-    /// because this host's backups would displace the only ones that the new key can decrypt.
-    pub recipients: Vec<String>,
+    /// Each set of recipients that this host may use for the repository. Nothing is pruned if
+    /// another host has replaced one, because this host's backups would displace the only ones
+    /// that the new key can decrypt.
+    pub recipients: Vec<Vec<String>>,
 }
 
 impl Default for PruneOptions {
@@ -212,7 +213,8 @@ impl PrunePlan {
         if let Some(source) = listing.pins.unreadable.pop() {
             return Err(PruneError::Pin { cluster: listing.cluster, source });
         }
-        if let Some(newer) = listing.find_newer_keys(&this_host(), &options.recipients) {
+        let mut sets = options.recipients.iter();
+        if let Some(newer) = sets.find_map(|own| listing.find_newer_keys(&this_host(), own)) {
             return Err(PruneError::KeysReplaced { backup: newer.id });
         }
         // After the list: a writer claims a run before its first byte, so each folder listed is known to the claim.

@@ -264,7 +264,7 @@ impl<'j> TargetRun<'_, 'j> {
     async fn prune(&self, policy: &Policy) -> Result<PruneReport, PruneError> {
         let (cluster, now) = (&self.job.cluster, self.job.options.clock.now());
         let repository = Repository::open(self.target.store.clone()).await?;
-        let recipients = self.target.encoding.recipients.keys();
+        let recipients = vec![self.target.encoding.recipients.keys()];
         let options = PruneOptions { recipients, ..PruneOptions::default() };
         let plan = PrunePlan::new(&repository, cluster, policy, now, options).await?;
         plan.execute(&repository).await

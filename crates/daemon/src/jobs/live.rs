@@ -236,7 +236,7 @@ impl LiveJobs {
             return Ok(PruneReport { presumed_locked: locked, ..PruneReport::default() });
         }
         let failed = |error: PruneError| Failure::from(&error);
-        let recipients = place.encoding.recipients.keys();
+        let recipients = vec![place.encoding.recipients.keys()];
         let options = PruneOptions { recipients, ..PruneOptions::default() };
         let plan = PrunePlan::new(&repository, cluster, policy, self.clock.now(), options).await;
         let done = self.pruner.execute(plan.map_err(failed)?, &repository).await.map_err(failed)?;

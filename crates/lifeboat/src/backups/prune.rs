@@ -6,7 +6,7 @@ use super::{
     policy::PolicyArgs,
 };
 use crate::{
-    context::CommandContext,
+    context::{CommandContext, block_on},
     default_config,
     output::{self, Format, humanize_bytes},
     report::{Exit, Failure, help},
@@ -122,7 +122,7 @@ impl PruneOutcome {
 
 impl PruneArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
-        context.block_on(async {
+        block_on(async {
             let place = self.repository.place()?;
             let config = load_settings(self.repository.config.as_deref())?;
             if !self.dry_run {
@@ -156,7 +156,7 @@ impl PruneArgs {
                 let names = configured.iter().flat_map(|it| &it.repositories);
                 let names = names.filter(|name| is_url || **name == place.name);
                 let sections = names.filter_map(|name| config.as_ref()?.repository(name));
-                let recipients = sections.flat_map(|it| it.recipients.clone()).collect();
+                let recipients = sections.map(|it| it.recipients.clone()).collect();
                 let pruned = self.prune(context, &repository, &cluster, &policy, recipients);
                 if let Err(error) = pruned.await {
                     // One cluster that fails does not keep the others; the last failure is told at the end.
@@ -175,7 +175,7 @@ impl PruneArgs {
         repository: &Repository,
         cluster: &ClusterName,
         policy: &Policy,
-        recipients: Vec<String>,
+        recipients: Vec<Vec<String>>,
     ) -> Result<(), Failure> {
         let grace = SignedDuration::try_from(self.grace.0).unwrap_or(SignedDuration::MAX);
         let options = PruneOptions { grace, recipients, ..PruneOptions::default() };

@@ -158,8 +158,12 @@ fn a_daemon_whose_key_another_host_has_rotated_steps_back_until_it_has_the_new_o
     daemon.wait_for_log("cannot start history capture; retrying: the recipients of this host");
     assert_eq!(listed(text(&repo), None).len(), 2);
     back_up(&old).stderr_has(&["has newer recipients"]);
-    for url in [&[][..], &["--repo", text(&repo)]] {
-        let prune = [&["prune", "--config", text(&file), "--keep-last=1"], url].concat();
+    // That the cluster's other repository has the new key does not help this one.
+    let other = format!("\nrepositories: [{{name: other, url: /other, recipients: [{new}]}}, ");
+    let both = encrypt_to(&old).replace("[disk]", "[disk, other]");
+    settings.write(&both.replace("\nrepositories: [", &other));
+    for url in [["--repo", "disk"], ["--repo", text(&repo)]] {
+        let prune = [&["prune", "--config", text(&file), "--keep-last=1"][..], &url].concat();
         lifeboat().run(prune).code_is(5).stderr_has(&["the recipients of this host are outdated"]);
     }
     assert_eq!(listed(text(&repo), None).len(), 3);
