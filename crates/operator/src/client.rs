@@ -2,6 +2,7 @@
 
 use crate::{error::OperatorError, failure::Failure};
 use kube::{Client, Config, config::Kubeconfig};
+use undelete::api::load_kubeconfig;
 
 /// Connects to Kubernetes. Returns the client and the namespace that is its own.
 pub async fn create_client() -> Result<(Client, String), OperatorError> {
@@ -12,12 +13,12 @@ pub async fn create_client() -> Result<(Client, String), OperatorError> {
             "run in a pod with a ServiceAccount, or set KUBECONFIG",
         )
     };
-    let mut config = Config::infer().await.map_err(|error| unknown(&error))?;
-    if let Ok(file) = Kubeconfig::read()
-        && let Ok(loaded) = undelete::api::load_kubeconfig(file, None).await
-    {
-        config.proxy_url = loaded.proxy_url;
-    }
+    let loading = async { load_kubeconfig(Kubeconfig::read().ok()?, None).await.ok() };
+    let config = match loading.await {
+        Some(config) => config,
+        // This uses the ServiceAccount, or reports why neither can be used.
+        None => Config::infer().await.map_err(|error| unknown(&error))?,
+    };
     let (namespace, address) = (config.default_namespace.clone(), config.cluster_url.to_string());
     let client = Client::try_from(config).map_err(|error| unknown(&error))?;
     match client.apiserver_version().await {
