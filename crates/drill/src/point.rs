@@ -47,7 +47,6 @@ impl Drill {
             error if at.names_key() => error.redact("cannot find the requested change of a key"),
             error => error,
         })?;
-        let point = point.count_keys_lazily().await;
 
         let (chosen, manifest) = (&point.chosen, &point.chosen.backup.manifest);
         let recorded = DrillPoint {
@@ -59,7 +58,7 @@ impl Drill {
             },
             from_history: chosen.replays_changes(),
             bytes: manifest.db.bytes,
-            keys: point.keys,
+            keys: (!chosen.replays_changes()).then_some(manifest.etcd.live_keys),
         };
         recorder.update(|report| report.point = Some(recorded));
         point.check_decryptable().map_err(HistoryError::from)?;
@@ -130,8 +129,10 @@ impl Drill {
         };
         let (repository, cluster) = (self.repository.clone(), self.cluster.clone());
         let (at, identities) = (RestorePoint::Latest, || (self.identities)());
-        let point = RepositoryPoint::resolve(repository, cluster, &at, identities, &options);
-        point.await.ok()?.etcd_version
+        let point = RepositoryPoint::choose(repository, cluster, &at, identities, &options);
+        let point = point.await.ok()?;
+        let scanned = point.access.scan_point(&point.chosen, 0).await;
+        scanned.map_or(point.etcd_version, |(_, version)| version)
     }
 }
 

@@ -10,6 +10,7 @@ use crate::{
     scratch::Scratch,
 };
 use backup::{Watcher, import::BootstrapKeys};
+use history::ReplayPurpose;
 use restore::TargetVersion;
 use source::RepositoryPoint;
 use std::sync::Arc;
@@ -33,7 +34,8 @@ impl Drill {
 
         let fetching = async {
             data::check_space(&point, scratch.path(), self.reserve_backup_space)?;
-            let loaded = point.fetch_database(Watcher::none()).await?;
+            let loaded = point.fetch(ReplayPurpose::Database, Watcher::none()).await?;
+            let loaded = loaded.count_keys().await;
             let mut detail =
                 format!("{} snapshot", humanize_bytes(loaded.snapshot.database_bytes()));
             let base = point.chosen.backup.manifest.etcd.revision;

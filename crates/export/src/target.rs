@@ -126,7 +126,8 @@ impl ExportTarget<'_> {
             if !point.chosen.replays_changes() {
                 let watcher = watch(point.chosen.backup.manifest.db.bytes);
                 let loaded = point.fetch_into(file, &room.path, watcher).await;
-                return Ok((loaded.map_err(SourceError::from)?.verify(on_finding)?, staged));
+                let loaded = loaded.map_err(SourceError::from)?.count_keys().await;
+                return Ok((loaded.verify(on_finding)?, staged));
             }
         }
         let loaded = point.load(spool_dir, watch).await.map_err(SourceError::from)?;

@@ -66,7 +66,7 @@ impl HistoryAccess {
         let plan =
             self.plan_replay((&stretch, revision)).await?.replay.expect("it was just planned");
         let point =
-            self.fetch_for(ReplayPurpose::Base, base, Some(&plan), &Watcher::none()).await?;
+            self.fetch_point(ReplayPurpose::Base, base, Some(&plan), &Watcher::none()).await?;
         if point.has_old_auth {
             let what =
                 "the current users and roles; only a backup taken from etcd has them".to_owned();

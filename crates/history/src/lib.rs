@@ -51,6 +51,7 @@ pub use key_trend::{KeyCount, KeyTrend};
 pub use point::RestorePoint;
 pub use proof::{ProofOptions, ProofOutcome, ProofReport};
 pub use replay::FetchedPoint;
+pub use state::ReplayPurpose;
 pub use stream::{ChangeLog, ChangeVisitor, DatedChange};
 
 use codec::Identities;

@@ -46,25 +46,15 @@ impl HistoryAccess {
     /// Fetches a backup, and replays history on it if there is a plan for that. Pruning leaves both alone meanwhile.
     pub fn fetch_point<'a>(
         &'a self,
+        purpose: ReplayPurpose,
         base: &'a Manifest,
         plan: Option<&'a ReplayPlan>,
         watcher: &'a Watcher,
     ) -> BoxFuture<'a, Result<FetchedPoint, HistoryError>> {
-        Box::pin(self.fetch_for(ReplayPurpose::Snapshot, base, plan, watcher))
+        Box::pin(self.fetch_unboxed(purpose, base, plan, watcher))
     }
 
-    /// The same for a restore on this machine. A replayed database gets no digest then: that would take a fifth of the time, and
-    /// be compared with nothing but itself.
-    pub fn fetch_point_to_restore<'a>(
-        &'a self,
-        base: &'a Manifest,
-        plan: Option<&'a ReplayPlan>,
-        watcher: &'a Watcher,
-    ) -> BoxFuture<'a, Result<FetchedPoint, HistoryError>> {
-        Box::pin(self.fetch_for(ReplayPurpose::Database, base, plan, watcher))
-    }
-
-    pub(crate) async fn fetch_for(
+    async fn fetch_unboxed(
         &self,
         purpose: ReplayPurpose,
         base: &Manifest,

@@ -29,11 +29,11 @@ use std::{
 use units::Revision;
 
 /// What a database is built for, which decides how much is done with it.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ReplayPurpose {
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReplayPurpose {
     /// It is compared with hashes and thrown away, so it need not reach the disk.
     Proof,
-    /// It becomes a member's database, which has no digest.
+    /// It becomes a member's database, which has no digest. That saves a fifth of the time.
     Database,
     /// It becomes a snapshot with a digest.
     Snapshot,

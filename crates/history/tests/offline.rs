@@ -203,7 +203,12 @@ impl Archive {
         let chosen = self.choose(point).await?;
         let fetched = self
             .access
-            .fetch_point(&chosen.backup.manifest, chosen.replay.as_ref(), &Watcher::none())
+            .fetch_point(
+                history::ReplayPurpose::Snapshot,
+                &chosen.backup.manifest,
+                chosen.replay.as_ref(),
+                &Watcher::none(),
+            )
             .await?;
         Ok(fetched.snapshot.verify(DigestRule::Required, &mut |finding| panic!("{finding}"))?)
     }
@@ -451,7 +456,12 @@ async fn history_of_format_1_is_read_and_proved() {
         let chosen =
             access.choose_point(&point.parse().unwrap(), Timestamp::now(), &drop).await.unwrap();
         let fetched = access
-            .fetch_point(&chosen.backup.manifest, chosen.replay.as_ref(), &Watcher::none())
+            .fetch_point(
+                history::ReplayPurpose::Snapshot,
+                &chosen.backup.manifest,
+                chosen.replay.as_ref(),
+                &Watcher::none(),
+            )
             .await
             .unwrap();
         assert_eq!(
@@ -611,7 +621,12 @@ async fn a_point_for_a_restore_lacks_only_the_digest_and_a_backup_needs_its_own(
         let ChosenPoint { backup, replay, .. } = archive.choose(&point).await.unwrap();
         let fetched = archive
             .access
-            .fetch_point_to_restore(&backup.manifest, replay.as_ref(), &watcher)
+            .fetch_point(
+                history::ReplayPurpose::Database,
+                &backup.manifest,
+                replay.as_ref(),
+                &watcher,
+            )
             .await
             .unwrap();
         assert_eq!(fetched.rule, rule);

@@ -63,7 +63,6 @@ impl Inspector {
             *watcher = (self.watch)(0);
         }
         let loaded = match source {
-            // `resolve` would also count the keys, which only a restore needs.
             Source::Repository(repository, cluster) => {
                 let point =
                     RepositoryPoint::choose(repository, cluster, at, identities, options).await?;

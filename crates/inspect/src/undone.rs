@@ -258,7 +258,11 @@ impl<'a> UndoneSearch<'a> {
             return Err("too large to fetch now".to_owned());
         }
         let watcher = Watcher::none();
-        let fetched = within(deadline, point.access.fetch_point(later, None, &watcher)).await?;
+        let fetched = within(
+            deadline,
+            point.access.fetch_point(history::ReplayPurpose::Snapshot, later, None, &watcher),
+        )
+        .await?;
         let mut tally = StateTally::new(self.revision, point.keys);
         let counting = spawn_blocking(move || {
             let keys = KeyView::open(fetched.snapshot, fetched.rule, &mut drop)

@@ -315,7 +315,7 @@ impl Cli {
             Command::Repair(args) => args.run(&context),
             Command::Log(args) => args.run(&context),
             Command::Inspect(command) => command.run(&context),
-            Command::Kubectl(args) => args.run(&context),
+            Command::Kubectl(args) => args.run(),
             Command::Diff(args) => args.run(&context),
             Command::Export(args) => args.run(&context),
             Command::Prune(args) => args.run(&context),
@@ -331,7 +331,7 @@ impl Cli {
             Command::ManPages(args) => args.run(Self::build_commands()),
             Command::Version => print_version(invoked_as),
             #[cfg(feature = "operator")]
-            Command::Kubernetes(command) => command.run(&context),
+            Command::Kubernetes(command) => command.run(),
         }
     }
 }

@@ -4,7 +4,7 @@ use crate::{
     backups::{
         IdentityArgs, RepositoryArgs, find_settings_file, load_settings, setting, spool_dir,
     },
-    context::CommandContext,
+    context::{CommandContext, block_on},
     encryption_at_rest::EncryptionArgs,
     inspect::command_line::remove_credentials,
     interrupt::Interrupt,
@@ -81,7 +81,7 @@ fn parse_address(text: &str) -> Result<SocketAddr, &'static str> {
 
 impl ConsoleArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
-        context.block_on(self.serve(context))
+        block_on(self.serve(context))
     }
 
     async fn serve(&self, context: &CommandContext) -> Result<(), Failure> {

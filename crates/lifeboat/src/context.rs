@@ -55,13 +55,3 @@ fn run(future: LocalBoxFuture<'_, ()>) -> io::Result<()> {
     runtime.shutdown_background();
     Ok(())
 }
-
-impl CommandContext {
-    /// Runs `future` to its end, as [`block_on`] does.
-    pub(crate) fn block_on<T>(
-        &self,
-        future: impl Future<Output = Result<T, Failure>>,
-    ) -> Result<T, Failure> {
-        block_on(future)
-    }
-}

@@ -8,7 +8,7 @@ pub(crate) use render::render_finding;
 
 use crate::{
     backups::{RepositoryArgs, connect_as_configured},
-    context::CommandContext,
+    context::{CommandContext, block_on},
     output::{self, Format},
     report::{Exit, Failure},
 };
@@ -106,7 +106,7 @@ struct Doctor<'a> {
 impl DoctorArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
         if self.answer {
-            return answer(context);
+            return answer();
         }
         let scope = self.choose_scope(context)?;
         let mut backups = Backups::find(&self.repository, self.cluster.as_ref(), &scope);
@@ -141,7 +141,7 @@ impl DoctorArgs {
             doctor.use_configured_endpoints()?;
         }
         doctor.use_configured_login();
-        let outcome = context.block_on(doctor.run())?;
+        let outcome = block_on(doctor.run())?;
         if context.format == Format::Json {
             output::print_result(&output::to_json_line(&outcome))?;
         }
@@ -283,9 +283,9 @@ fn describe(failure: &Failure) -> String {
     one_line(failure).replace("\n  ", " ") + &help.collect::<String>()
 }
 
-fn answer(context: &CommandContext) -> Result<(), Failure> {
+fn answer() -> Result<(), Failure> {
     let input = std::io::read_to_string(std::io::stdin())?;
-    let answer = context.block_on(async {
+    let answer = block_on(async {
         doctor::answer_request(&input).await.map_err(|error| {
             let help = "this is an internal flag; all hosts need the same lifeboat version";
             Failure::new(Exit::Usage, format!("invalid request: {error}"), help)

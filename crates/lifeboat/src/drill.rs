@@ -2,7 +2,7 @@
 
 use crate::{
     backups::{IdentityArgs, RepositoryArgs, load_settings, one_cluster, spool_dir},
-    context::CommandContext,
+    context::{CommandContext, block_on},
     interrupt::Interrupt,
     output::{self, Format},
     progress::start_status_line,
@@ -96,7 +96,7 @@ impl DrillArgs {
             Some(status) => status.set_message(format!("drill running; last step: {}", step.name)),
             None => info_line!("{}: {}", step.name, step.detail),
         };
-        let outcome = context.block_on(async {
+        let outcome = block_on(async {
             let repository = Repository::open(store).await?;
             let cluster = one_cluster(&repository, self.cluster.as_ref()).await?;
             let configured = config.as_ref().and_then(|config| config.cluster(&cluster));

@@ -3,7 +3,7 @@
 use crate::{
     backups::{report_waiting, setting},
     confirm::confirm,
-    context::CommandContext,
+    context::{CommandContext, block_on},
     interrupt::Interrupt,
     output::{self, Format},
     report::Failure,
@@ -85,17 +85,17 @@ struct InitJson<'a> {
 impl InitArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
         let request = self.to_request(context)?;
-        let plan = context.block_on(async { Ok(SetupPlan::new(&request).await?) })?;
+        let plan = block_on(async { Ok(SetupPlan::new(&request).await?) })?;
         if !self.dry_run {
             if !self.yes || !crate::quiet::is_quiet() {
                 stderr_line!("{}", self.describe_plan(&request, &plan));
             }
-            self.apply(context, &plan)?;
+            self.apply(&plan)?;
             if plan.save_sheet()? {
                 stderr_line!("warning: the recovery sheet has changed; replace your copies of it");
             }
             if !self.no_service {
-                report_protection(context, &plan.cluster)?;
+                report_protection(&plan.cluster)?;
             }
         }
         output::print_result(&match context.format {
@@ -137,7 +137,7 @@ impl InitArgs {
         })
     }
 
-    fn apply(&self, context: &CommandContext, plan: &SetupPlan) -> Result<(), Failure> {
+    fn apply(&self, plan: &SetupPlan) -> Result<(), Failure> {
         if plan.changes.is_empty() {
             return Ok(());
         }
@@ -149,8 +149,7 @@ impl InitArgs {
         if !self.no_service {
             info_line!("waiting for the service to take and verify a backup");
         }
-        let applied =
-            context.block_on(async { Ok(plan.apply(&|| interrupt.is_requested()).await?) });
+        let applied = block_on(async { Ok(plan.apply(&|| interrupt.is_requested()).await?) });
         if let Err(failure) = applied {
             let creates_key = plan.changes.iter().any(|step| matches!(step, Change::CreateKey(_)));
             if creates_key && Path::new(KEY_FILE).exists() {
@@ -191,12 +190,12 @@ impl InitArgs {
 }
 
 /// A working service is not enough: the repository may have problems from before the setup.
-fn report_protection(context: &CommandContext, cluster: &ClusterName) -> Result<(), Failure> {
+fn report_protection(cluster: &ClusterName) -> Result<(), Failure> {
     let settings = Settings::load(Path::new(DEFAULT_FILE))?;
     let sources = (settings.repositories.iter())
         .map(|repository| StatusSource::configured(&settings, repository, report_waiting()));
     let options = StatusOptions { clusters: vec![cluster.clone()], stale_after: None };
-    let report = context.block_on(async { Ok(read_status(sources.collect(), &options).await) })?;
+    let report = block_on(async { Ok(read_status(sources.collect(), &options).await) })?;
     if report.protected {
         info_line!(
             "{cluster} is protected; check it at any time with `lifeboat status`\n\

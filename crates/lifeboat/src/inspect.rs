@@ -46,7 +46,7 @@ impl InspectCommand {
             Self::Versions(args) => args.run(context),
             Self::Deleted(args) => args.run(context),
             Self::Size(args) => args.run(context),
-            Self::Dump(args) => args.run(context),
+            Self::Dump(args) => args.run(),
             Self::Serve(args) => args.run(context),
         }
     }

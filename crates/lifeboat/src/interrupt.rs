@@ -1,6 +1,6 @@
 //! Ctrl-C, SIGTERM and SIGHUP (a session that was dropped): a command that writes stops at the next safe point and removes what it began.
 
-use crate::report::Failure;
+use crate::{context::block_on, report::Failure};
 use std::{
     io,
     sync::{
@@ -72,5 +72,16 @@ impl Interrupt {
             () = self.wait() => Err(Failure::interrupted()),
             done = work => done,
         }
+    }
+}
+
+/// Runs `work` to its end, or until a signal comes if signals are watched.
+pub(crate) fn block_on_unless<T>(
+    interrupt: Option<&Interrupt>,
+    work: impl Future<Output = Result<T, Failure>>,
+) -> Result<T, Failure> {
+    match interrupt {
+        Some(interrupt) => block_on(interrupt.cut_short(work)),
+        None => block_on(work),
     }
 }

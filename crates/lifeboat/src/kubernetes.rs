@@ -1,9 +1,7 @@
 //! The commands of the operator. Without the cargo feature `operator` there are none, nor Kubernetes' many types, which take long
 //! to compile.
 
-use crate::{
-    context::CommandContext, crds::CrdsArgs, operator, report::Failure, volume::VolumeArgs,
-};
+use crate::{crds::CrdsArgs, operator, report::Failure, volume::VolumeArgs};
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum KubernetesCommand {
@@ -20,13 +18,13 @@ pub(crate) enum KubernetesCommand {
 }
 
 impl KubernetesCommand {
-    pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
+    pub(crate) fn run(self) -> Result<(), Failure> {
         match self {
             Self::Operator(args) => args.run(),
             Self::BackupJob(args) => args.run(),
             Self::CaptureJob(args) => args.run(),
             Self::CheckJob(args) => args.run(),
-            Self::Volume(args) => args.run(context),
+            Self::Volume(args) => args.run(),
             Self::Crds(args) => args.run(),
         }
     }

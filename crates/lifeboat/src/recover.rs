@@ -81,7 +81,7 @@ impl RecoverCommand {
             Self::Commit(args) => args.run(&next),
             Self::Status(args) => args.run(context),
             Self::Adopt(args) => args.run(&next),
-            Self::Agent(args) => args.run(context),
+            Self::Agent(args) => args.run(),
             Self::Receive { file } => print_digest(&unpack_to_file(io::stdin().lock(), &file)?),
             Self::Digest { file } => print_digest(&sha256_of_file(&file)?),
         };

@@ -1,6 +1,10 @@
 //! Reports how the revision bump compares with the cluster that a restore replaces.
 
-use crate::{context::CommandContext, report::Failure, undone::find_live_cluster};
+use crate::{
+    context::{CommandContext, block_on},
+    report::Failure,
+    undone::find_live_cluster,
+};
 use repository::ClusterName;
 use restore::RevisionFloor;
 use source::{LowBump, RequestedBump, query_live_floor};
@@ -40,7 +44,7 @@ pub(crate) fn find_live_floor(
     let found = match find_live_cluster(context, config, cluster) {
         Ok(None) => return Ok(None),
         Ok(Some((connector, endpoints))) => {
-            context.block_on(async { Ok(query_live_floor(&connector, endpoints).await) })?
+            block_on(async { Ok(query_live_floor(&connector, endpoints).await) })?
         }
         Err(reason) => Err(reason),
     };

@@ -5,7 +5,7 @@ use crate::{
         RepositoryArgs, find_settings_file, load_settings, read_cluster_setting, report_waiting,
         setting,
     },
-    context::CommandContext,
+    context::{CommandContext, block_on},
     output::{self, Format, escape_to_one_line},
     permissions::{find_denied_path, is_denied},
     quiet::is_quiet,
@@ -61,9 +61,8 @@ impl StatusArgs {
         }
         let stale_after = self.stale_after.map(|span| span.0);
         let options = StatusOptions { clusters: self.clusters.clone(), stale_after };
-        let report = context.block_on(async {
-            Ok(read_status(select_sources(&self.repository)?, &options).await)
-        })?;
+        let report =
+            block_on(async { Ok(read_status(select_sources(&self.repository)?, &options).await) })?;
 
         let denied = find_denied(&self.repository, &report);
         let (rows, details) = (render_rows(&report), render_details(&report));

@@ -10,7 +10,7 @@ pub(crate) use undo::UndoArgs;
 
 use crate::{
     confirm::confirm,
-    context::CommandContext,
+    context::{CommandContext, block_on},
     inspect::{
         args::{SelectionArgs, ViewArgs, report_view},
         command_line::{quote_bytes, repeat_flags},
@@ -151,12 +151,8 @@ impl UndeleteArgs {
     }
 
     #[cfg(not(feature = "operator"))]
-    fn write_through_api(
-        &self,
-        context: &CommandContext,
-        selection: &Selection,
-    ) -> Result<(), Failure> {
-        self.read_backup(&self.open_states(context, selection)?, selection)?;
+    fn write_through_api(&self, _: &CommandContext, selection: &Selection) -> Result<(), Failure> {
+        self.read_backup(&self.open_states(selection)?, selection)?;
         Err(Failure::new(
             Exit::Usage,
             "this build of lifeboat has no Kubernetes client",
@@ -171,8 +167,7 @@ impl UndeleteArgs {
         directory: &Path,
     ) -> Result<(), Failure> {
         undelete::check_directory(directory)?;
-        let (backup, source) =
-            self.read_backup(&self.open_states(context, selection)?, selection)?;
+        let (backup, source) = self.read_backup(&self.open_states(selection)?, selection)?;
         let target = Target::Manifests { directory: directory.display().to_string() };
         let plan = undelete::plan(&backup, &Live::default(), false, source, target);
         if !self.present(context, &plan)? {
@@ -202,13 +197,9 @@ impl UndeleteArgs {
     }
 
     /// Opens the source without consulting a cluster.
-    fn open_states(
-        &self,
-        context: &CommandContext,
-        selection: &Selection,
-    ) -> Result<Vec<State>, Failure> {
+    fn open_states(&self, selection: &Selection) -> Result<Vec<State>, Failure> {
         let find_lost = async |_: &View, _: &[KeyValue<'_>]| Ok(None);
-        Ok(context.block_on(self.choose_states(selection, find_lost))?.0)
+        Ok(block_on(self.choose_states(selection, find_lost))?.0)
     }
 
     /// Opens the source at `--at`, or else before the deletions. See [`undelete::choose_view`].

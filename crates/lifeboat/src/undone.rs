@@ -2,9 +2,9 @@
 
 use crate::{
     backups::{RepositoryArgs, load_settings, require_cluster_name},
-    context::{CommandContext, block_on},
+    context::CommandContext,
     control_characters::escape_bytes,
-    interrupt::Interrupt,
+    interrupt::{Interrupt, block_on_unless},
     output::escape_to_one_line,
     report::Failure,
 };
@@ -62,11 +62,7 @@ impl UndoneLookup {
     ) -> Result<UndoneSummary, Failure> {
         let unusable = self.live.as_ref().err().map(|reason| (LaterSource::Live, reason.clone()));
         search.live = self.live.ok().flatten();
-        let searching = async { Ok(search.run(self.limit).await) };
-        let report = match interrupt {
-            Some(interrupt) => block_on(interrupt.cut_short(searching)),
-            None => block_on(searching),
-        }?;
+        let report = block_on_unless(interrupt, async { Ok(search.run(self.limit).await) })?;
         let unread = report.unread.into_iter().chain(unusable);
         let undone_unread =
             unread.map(|(source, reason)| UnreadSource { source, reason }).collect();

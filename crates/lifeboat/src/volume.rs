@@ -1,7 +1,7 @@
 //! `lifeboat volume`: what the operator's restore Jobs run in their pods.
 
 use crate::{
-    context::CommandContext,
+    context::block_on,
     interrupt::Interrupt,
     output,
     report::{Exit, Failure},
@@ -47,15 +47,15 @@ enum VolumeStep {
 }
 
 impl VolumeArgs {
-    pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
+    pub(crate) fn run(self) -> Result<(), Failure> {
         let order: VolumeRequest = serde_json::from_str(&self.order).map_err(|error| {
             let message = format!("invalid job request: {error}");
             Failure::new(Exit::Usage, message, "this command is only for the operator's Jobs")
         })?;
         let interrupt = Interrupt::watch()?;
         let done = match self.step {
-            VolumeStep::Probe => probe(&order, context, &interrupt),
-            VolumeStep::Build => build(&order, context, &interrupt),
+            VolumeStep::Probe => probe(&order, &interrupt),
+            VolumeStep::Build => build(&order, &interrupt),
             VolumeStep::Swap => swap_data(&order, DataDirSwap::swap_in),
             VolumeStep::Undo => order.roll_back(),
             VolumeStep::Status => swap_data(&order, DataDirSwap::state),
@@ -91,24 +91,16 @@ fn swap_data(
     Ok(VolumeReport { state: Some(step(&swap)?), ..VolumeReport::default() })
 }
 
-fn build(
-    order: &VolumeRequest,
-    context: &CommandContext,
-    interrupt: &Interrupt,
-) -> Result<VolumeReport, VolumeError> {
+fn build(order: &VolumeRequest, interrupt: &Interrupt) -> Result<VolumeReport, VolumeError> {
     let stop = || interrupt.is_requested();
-    with_store(order, context, interrupt, async |store, identities| {
+    with_store(order, interrupt, async |store, identities| {
         let (state, built) = build_volume(order, store, &identities, &stop).await?;
         Ok(VolumeReport { state: Some(state), built, ..VolumeReport::default() })
     })
 }
 
-fn probe(
-    order: &VolumeRequest,
-    context: &CommandContext,
-    interrupt: &Interrupt,
-) -> Result<VolumeReport, VolumeError> {
-    with_store(order, context, interrupt, async |store, identities| {
+fn probe(order: &VolumeRequest, interrupt: &Interrupt) -> Result<VolumeReport, VolumeError> {
+    with_store(order, interrupt, async |store, identities| {
         let spool = std::env::temp_dir();
         probe_source(order, store, &identities, &spool).await
     })
@@ -117,7 +109,6 @@ fn probe(
 /// Runs `work` with the store of a request, unless it is interrupted.
 fn with_store(
     order: &VolumeRequest,
-    context: &CommandContext,
     interrupt: &Interrupt,
     work: impl AsyncFnOnce(Store, Identities) -> Result<VolumeReport, VolumeError>,
 ) -> Result<VolumeReport, VolumeError> {
@@ -133,7 +124,7 @@ fn with_store(
             done = work(store, identities) => Ok(done),
         }
     };
-    match context.block_on(work) {
+    match block_on(work) {
         Ok(done) => done,
         Err(failure) => Err(io(std::io::Error::other(failure.to_string()))),
     }

@@ -40,6 +40,11 @@ impl LoadedPoint {
 }
 
 impl CheckedPoint {
+    /// Returns the point that was fetched, if it is of a repository.
+    pub fn in_repository(&self) -> Option<&RepositoryPoint> {
+        self.point.as_deref()
+    }
+
     pub(crate) fn compare_keys(&self) -> Result<(), SourceError> {
         self.point.iter().try_for_each(|point| point.compare_keys(&self.snapshot))
     }

@@ -90,16 +90,6 @@ impl Source {
         load_identities: impl FnOnce() -> Identities,
         options: &ReadOptions,
     ) -> Result<ResolvedPoint, SourceError> {
-        Ok(self.choose(at, load_identities, options).await?.count_keys_lazily().await)
-    }
-
-    /// Like [`resolve`](Self::resolve), without counting the keys of a repository's point.
-    pub async fn choose(
-        self,
-        at: &RestorePoint,
-        load_identities: impl FnOnce() -> Identities,
-        options: &ReadOptions,
-    ) -> Result<ResolvedPoint, SourceError> {
         let loaded = match self {
             Self::Repository(repository, cluster) => {
                 let choosing =

@@ -4,7 +4,7 @@ use crate::{LoadedPoint, Notice, Notices, ReadOptions, resolved::Origin};
 use backup::{Watcher, fetch::fetch_backup_into};
 use codec::{CodecError, Identities};
 use history::{
-    ChosenPoint, FetchedPoint, HistoryAccess, HistoryError, KeyLoss, KeyTrend, RestorePoint,
+    ChosenPoint, HistoryAccess, HistoryError, KeyLoss, KeyTrend, ReplayPurpose, RestorePoint,
 };
 use jiff::Timestamp;
 use repository::{ClusterName, Repository, RepositoryError};
@@ -28,45 +28,26 @@ pub struct RepositoryPoint {
     /// The point that was requested.
     pub requested: RestorePoint,
     pub(crate) notices: Notices,
-    counts_in_replay: bool,
+    replayed_trend: Option<KeyTrend>,
 }
 
 impl RepositoryPoint {
-    /// Chooses the point, counts its keys, and reports why it may not be the one that was meant.
-    /// `load_identities` is called only if data may need decrypting.
-    pub async fn resolve(
-        repository: Repository,
-        cluster: ClusterName,
-        at: &RestorePoint,
-        load_identities: impl FnOnce() -> Identities,
-        options: &ReadOptions,
-    ) -> Result<Self, HistoryError> {
-        let point = Self::choose(repository, cluster, at, load_identities, options).await?;
-        Ok(point.count_keys().await)
-    }
-
-    /// Reads the history of a chosen point to count its keys, and reports a key loss. Does nothing
-    /// if they have been counted.
-    pub async fn count_keys(mut self) -> Self {
+    /// Counts the keys, and reports a key loss. This reads the point's history, unless a fetch has
+    /// replayed it. Does nothing if the keys have been counted.
+    pub async fn count_keys(&mut self) {
         if self.keys.is_some() {
-            return self;
+            return;
         }
-        match self.access.scan_point(&self.chosen, 0).await {
+        let scanned = match self.replayed_trend {
+            Some(trend) => Ok((trend, self.etcd_version.clone())),
+            None => self.access.scan_point(&self.chosen, 0).await,
+        };
+        match scanned {
             Ok((trend, version)) => {
                 self.etcd_version = version;
-                self.check_key_loss(trend).await;
+                Box::pin(self.check_key_loss(trend)).await;
             }
             Err(error) => self.report_uncounted(&error),
-        }
-        self
-    }
-
-    /// Like [`count_keys`](Self::count_keys), but the keys of a point in history are counted by its
-    /// replay, so that the history is read once. The loaded point then has the count.
-    pub async fn count_keys_lazily(self) -> Self {
-        match self.chosen.replays_changes() {
-            true => Self { counts_in_replay: true, ..self },
-            false => self.count_keys().await,
         }
     }
 
@@ -92,8 +73,8 @@ impl RepositoryPoint {
         }
     }
 
-    /// Like [`resolve`](Self::resolve), without counting keys. This is for a pinned point that the
-    /// user has already reviewed, or one that is counted later.
+    /// Chooses the point, and reports why it may not be the one that was meant. `load_identities`
+    /// is called only if data may need decrypting.
     pub async fn choose(
         repository: Repository,
         cluster: ClusterName,
@@ -121,7 +102,7 @@ impl RepositoryPoint {
             etcd_version,
             requested,
             notices,
-            counts_in_replay: false,
+            replayed_trend: None,
         };
         point.choice_notices().for_each(|notice| point.notices.emit(notice));
         Ok(point)
@@ -168,21 +149,23 @@ impl RepositoryPoint {
         Ok(listing.backups.iter().any(|backup| backup.manifest.include.is_some()))
     }
 
-    /// Fetches the point as a snapshot with a checksum. `watcher` receives progress, and is dropped
-    /// before any notice is reported.
-    pub async fn fetch_snapshot(&self, watcher: Watcher) -> Result<LoadedPoint, HistoryError> {
+    /// Fetches the point. `watcher` receives progress, and is dropped before any notice is reported.
+    pub async fn fetch(
+        &self,
+        purpose: ReplayPurpose,
+        watcher: Watcher,
+    ) -> Result<LoadedPoint, HistoryError> {
         let (base, replay) = (&self.chosen.backup.manifest, self.chosen.replay.as_ref());
-        let fetched = self.access.fetch_point(base, replay, &watcher).await?;
+        let fetched = self.access.fetch_point(purpose, base, replay, &watcher).await?;
         drop(watcher);
-        Ok(self.report_replay(fetched).await)
-    }
-
-    /// Fetches the point for a restore on this machine, which needs no checksum of a replay.
-    pub async fn fetch_database(&self, watcher: Watcher) -> Result<LoadedPoint, HistoryError> {
-        let (base, replay) = (&self.chosen.backup.manifest, self.chosen.replay.as_ref());
-        let fetched = self.access.fetch_point_to_restore(base, replay, &watcher).await?;
-        drop(watcher);
-        Ok(self.report_replay(fetched).await)
+        let warnings = fetched.warnings.into_iter().map(Notice::Doubt);
+        for notice in warnings.chain(fetched.checked_at.map(Notice::ReplayVerified)) {
+            self.notices.emit(notice);
+        }
+        let (etcd_version, replayed_trend) = (fetched.etcd_version, Some(fetched.key_trend));
+        let point = Box::new(Self { etcd_version, replayed_trend, ..self.clone() });
+        let (snapshot, rule, origin) = (fetched.snapshot, fetched.rule, Origin::Repository(point));
+        Ok(LoadedPoint { snapshot, rule, origin, notices: self.notices.clone() })
     }
 
     /// Decodes a point that replays no changes into an empty `file` in the directory `dir`.
@@ -197,18 +180,5 @@ impl RepositoryPoint {
         let snapshot = fetch_backup_into(store, manifest, identities, file, dir, &watcher).await?;
         let (origin, notices) = (Origin::Repository(Box::new(self.clone())), self.notices.clone());
         Ok(LoadedPoint { snapshot, rule: DigestRule::Required, origin, notices })
-    }
-
-    async fn report_replay(&self, fetched: FetchedPoint) -> LoadedPoint {
-        let mut point = Box::new(Self { etcd_version: fetched.etcd_version, ..self.clone() });
-        if self.counts_in_replay && self.keys.is_none() {
-            Box::pin(point.check_key_loss(fetched.key_trend)).await;
-        }
-        let warnings = fetched.warnings.into_iter().map(Notice::Doubt);
-        for notice in warnings.chain(fetched.checked_at.map(Notice::ReplayVerified)) {
-            self.notices.emit(notice);
-        }
-        let (snapshot, rule, origin) = (fetched.snapshot, fetched.rule, Origin::Repository(point));
-        LoadedPoint { snapshot, rule, origin, notices: self.notices.clone() }
     }
 }

@@ -6,7 +6,7 @@ use backup::{
     fetch::{From as SnapshotLocation, fetch},
 };
 use codec::Identities;
-use history::HistoryError;
+use history::{HistoryError, ReplayPurpose};
 use snapshot::{DigestRule, Fetched, Snapshot};
 use std::path::Path;
 use units::Revision;
@@ -72,14 +72,6 @@ impl ResolvedPoint {
         }
     }
 
-    /// See [`RepositoryPoint::count_keys_lazily`]. The other sources count while they are read.
-    pub async fn count_keys_lazily(self) -> Self {
-        match self {
-            Self::Repository(point) => Self::Repository(Box::new(point.count_keys_lazily().await)),
-            other => other,
-        }
-    }
-
     /// A copy, unless the point has been loaded.
     pub fn try_clone(&self) -> Option<Self> {
         match self {
@@ -89,9 +81,18 @@ impl ResolvedPoint {
         }
     }
 
+    /// Fetches the point, and reports a key loss.
+    pub async fn load(
+        self,
+        spool_dir: &Path,
+        watch: impl FnOnce(u64) -> Watcher,
+    ) -> Result<LoadedPoint, HistoryError> {
+        Ok(self.fetch(spool_dir, watch).await?.count_keys().await)
+    }
+
     /// Fetches the point if necessary, with temporary files in `spool_dir`. `watch` is given the
     /// download size, or 0 if that is unknown, and returns the receiver of its progress.
-    pub async fn load(
+    pub async fn fetch(
         self,
         spool_dir: &Path,
         watch: impl FnOnce(u64) -> Watcher,
@@ -99,7 +100,7 @@ impl ResolvedPoint {
         match self {
             Self::Repository(point) => {
                 let watcher = watch(point.chosen.backup.manifest.db.bytes);
-                point.with_spool_dir(spool_dir).fetch_snapshot(watcher).await
+                point.with_spool_dir(spool_dir).fetch(ReplayPurpose::Snapshot, watcher).await
             }
             Self::Plain(plain) => {
                 let PlainSnapshot { location, identities, rule, notices } = *plain;
@@ -115,6 +116,14 @@ impl LoadedPoint {
     /// A snapshot file that is already open.
     pub fn of_file(snapshot: Snapshot<Fetched>, rule: DigestRule, notices: Notices) -> Self {
         Self { snapshot, rule, origin: Origin::File, notices }
+    }
+
+    /// See [`RepositoryPoint::count_keys`]. The other sources count while they are read.
+    pub async fn count_keys(mut self) -> Self {
+        if let Origin::Repository(point) = &mut self.origin {
+            point.count_keys().await;
+        }
+        self
     }
 
     /// Returns the point that was fetched, if it is of a repository.

@@ -67,13 +67,15 @@ impl Site {
         let options = ReadOptions { spool_dir: self.0.path().into(), notices, keyring: None };
         let repository = Repository::open(self.store()).await.unwrap();
         let (cluster, at) = ("prod".parse().unwrap(), at.parse().unwrap());
-        let point = RepositoryPoint::resolve(repository, cluster, &at, Identities::none, &options);
-        (point.await.unwrap(), received)
+        let point = RepositoryPoint::choose(repository, cluster, &at, Identities::none, &options);
+        let mut point = point.await.unwrap();
+        point.count_keys().await;
+        (point, received)
     }
 }
 
 async fn load(point: &RepositoryPoint) -> LoadedPoint {
-    point.fetch_database(Watcher::none()).await.unwrap()
+    point.fetch(history::ReplayPurpose::Database, Watcher::none()).await.unwrap()
 }
 
 fn request(parent: &Path, target: Option<TargetVersion>) -> RestoreRequest {

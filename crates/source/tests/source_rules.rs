@@ -104,9 +104,7 @@ impl Site {
         let notices = Notices::new(move |notice| _ = sender.send(notice));
         let options = ReadOptions { spool_dir: self.0.path().into(), notices, keyring: None };
         let point = source.resolve(&at.parse().unwrap(), Identities::none, &options).await.unwrap();
-        if let Some(point) = point.in_repository() {
-            assert_eq!(point.keys.is_none(), point.chosen.replays_changes(), "left to the replay");
-        }
+        assert!(point.in_repository().is_none_or(|it| it.keys.is_none()), "counted when loaded");
         let point = point.load(self.0.path(), |_| Watcher::none()).await.unwrap();
         assert!(point.in_repository().is_none_or(|point| point.keys.is_some()));
         (point, received.try_iter().collect())

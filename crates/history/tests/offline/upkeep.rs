@@ -209,7 +209,12 @@ async fn a_point_has_the_compaction_of_the_samples_before_it_and_warns_of_a_smal
             archive.choose(&format!("revision:{revision}")).await.unwrap();
         let point = archive
             .access
-            .fetch_point(&backup.manifest, replay.as_ref(), &Watcher::none())
+            .fetch_point(
+                history::ReplayPurpose::Snapshot,
+                &backup.manifest,
+                replay.as_ref(),
+                &Watcher::none(),
+            )
             .await
             .unwrap();
         for words in ["exceeds the cluster's quota", "had the members new=http://new:2380"] {
@@ -239,7 +244,11 @@ async fn a_sample_that_lists_a_proxy_keeps_the_members_of_the_base() {
     archive.store(450, 500).await;
     let ChosenPoint { backup, replay, .. } = archive.choose("revision:500").await.unwrap();
     let (base, watcher) = (&backup.manifest, Watcher::none());
-    let point = archive.access.fetch_point(base, replay.as_ref(), &watcher).await.unwrap();
+    let point = archive
+        .access
+        .fetch_point(history::ReplayPurpose::Snapshot, base, replay.as_ref(), &watcher)
+        .await
+        .unwrap();
     assert!(!point.warnings.concat().contains("the cluster had"), "{:?}", point.warnings);
     let snapshot = point.snapshot.verify(DigestRule::Required, &mut drop).unwrap();
     assert_ne!(snapshot.survey().members[0].name, "host");
@@ -275,7 +284,12 @@ async fn a_repository_of_block_format_2_opens_verifies_and_restores() {
         let chosen =
             access.choose_point(&point.parse().unwrap(), Timestamp::now(), &drop).await.unwrap();
         let fetched = access
-            .fetch_point(&chosen.backup.manifest, chosen.replay.as_ref(), &Watcher::none())
+            .fetch_point(
+                history::ReplayPurpose::Snapshot,
+                &chosen.backup.manifest,
+                chosen.replay.as_ref(),
+                &Watcher::none(),
+            )
             .await;
         let snapshot = fetched.unwrap().snapshot.verify(DigestRule::Required, &mut drop).unwrap();
         assert_eq!(

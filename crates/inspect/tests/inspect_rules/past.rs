@@ -327,8 +327,9 @@ async fn compacted_backups_are_compared_up_to_a_limit() {
 async fn undone(source: &Source, at: &str, limit: Duration) -> Value {
     let (options, at) = (inspector(source.clone(), "").options, at.parse().unwrap());
     let resolved = source.clone().resolve(&at, Identities::none, &options).await.unwrap();
-    let ResolvedPoint::Repository(point) = resolved else { panic!("not a repository") };
-    let report = UndoneSearch::of_point(&point.count_keys().await).run(limit).await;
+    let ResolvedPoint::Repository(mut point) = resolved else { panic!("not a repository") };
+    point.count_keys().await;
+    let report = UndoneSearch::of_point(&point).run(limit).await;
     let mut undone = json!(report.undone);
     undone.as_object_mut().map(|fields| fields.remove("time"));
     json!([undone, Vec::from_iter(report.unread.iter().map(|(source, _)| source))])

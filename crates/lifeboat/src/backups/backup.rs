@@ -10,7 +10,7 @@ use super::{
     encoding::{EncodingArgs, usage, warn_unencrypted},
 };
 use crate::{
-    context::CommandContext,
+    context::{CommandContext, block_on},
     default_config,
     interrupt::Interrupt,
     member_data::{RepositoryBackups, StateArgs},
@@ -153,7 +153,7 @@ impl BackupArgs {
             config => vec![self.job(context, config.as_ref())?],
         };
         let interrupt = Interrupt::watch()?;
-        context.block_on(made::make_backups(context, &jobs, &interrupt))
+        block_on(made::make_backups(context, &jobs, &interrupt))
     }
 
     /// The backup that another command takes first. `source` is used unless the config file has

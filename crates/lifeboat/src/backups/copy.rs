@@ -8,7 +8,7 @@ use super::{
     list::{unreadable_failure, warn_fallen},
 };
 use crate::{
-    context::CommandContext,
+    context::{CommandContext, block_on},
     interrupt::Interrupt,
     output::{self, Format, humanize_bytes},
     report::{Exit, Failure, help},
@@ -80,7 +80,7 @@ impl CopyArgs {
         let to = self.repository.place_of(Some(&self.to))?;
         let options = self.options(&place, &to)?;
         let interrupt = Interrupt::watch()?;
-        context.block_on(async {
+        block_on(async {
             let from = Repository::open(place.store).await?;
             if to.store.url() == from.store().url() {
                 return Err(usage(

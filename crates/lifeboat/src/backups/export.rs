@@ -6,7 +6,7 @@ mod rewritten;
 use super::{args::spool_dir, encoding::usage, events::Show, show::plural};
 use crate::{
     commands::findings::print_finding,
-    context::CommandContext,
+    context::{CommandContext, block_on},
     interrupt::Interrupt,
     output::{self, Format},
     report::{Exit, Failure},
@@ -129,7 +129,7 @@ impl ExportArgs {
         // Signals are not watched yet: a passphrase may be asked for, and no file has a name.
         let source = self.source_args.open(self.from.as_deref(), spool.clone())?;
         let wants_files = self.include_to.is_some() || self.format.is_some_and(export::needs_files);
-        let (point, files) = context.block_on(resolve_with_files(source, wants_files))?;
+        let (point, files) = block_on(resolve_with_files(source, wants_files))?;
         if self.include_to.is_some() && files.is_none() {
             return Err(usage(
                 "--include-to found no files: with --from, only a local k0s or OpenShift backup has any",
@@ -184,13 +184,13 @@ impl ExportArgs {
             if self.format.is_some() || self.bump_revision.is_some() {
                 self.stage_rewritten(context, point, files, spool, &interrupt)?
             } else {
-                context.block_on(interrupt.cut_short(self.stage_unchanged(point, spool)))?
+                block_on(interrupt.cut_short(self.stage_unchanged(point, spool)))?
             };
         if interrupt.is_requested() {
             return Err(Failure::interrupted());
         }
         if let Some((files, dir)) = files.zip(self.include_to.as_deref()) {
-            let unpacked = context.block_on(async { Ok(files.extract(spool, dir).await?) })?;
+            let unpacked = block_on(async { Ok(files.extract(spool, dir).await?) })?;
             unpacked.inspect(|unpacked| report_extracted(unpacked, dir));
         }
         if let Some(rewritten) = &mut rewritten {
@@ -240,10 +240,9 @@ async fn resolve_with_files(
     let (path, identities) = source.local_backup().filter(|_| are_wanted).unzip();
     let file = path.and_then(|path| Some(find_backup_file(path).ok()?.0));
     let (identities, found) = (identities.cloned(), Arc::new(OnceLock::new()));
-    let watching = source.choose(|| watch_for_archive(file, found.clone()));
+    let watching = source.resolve_watched(|| watch_for_archive(file, found.clone()));
     let (point, identity_failure) = watching.await?;
     identity_failure.map_or(Ok(()), Err)?;
-    let point = point.count_keys_lazily().await;
     let mut files = found.get().cloned().zip(identities).map(|(archive, identities)| {
         let on_skipped = |skipped: &LeftOut| stderr_line!("warning: {skipped}");
         SourceFiles::Archive { archive, identities, on_skipped }

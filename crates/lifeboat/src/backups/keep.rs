@@ -5,7 +5,7 @@ use super::{
     list::warn_fallen,
 };
 use crate::{
-    context::CommandContext,
+    context::{CommandContext, block_on},
     output::{self, Format},
     report::{Exit, Failure, help},
 };
@@ -81,7 +81,7 @@ impl Done<'_> {
 impl KeepArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
         super::args::warn_future_targets(&self.target);
-        context.block_on(async {
+        block_on(async {
             let repository = self.repository.open().await?;
             let cluster = one_cluster(&repository, self.cluster.as_ref()).await?;
             match (&self.target, &self.name, &self.remove) {

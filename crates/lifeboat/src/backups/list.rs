@@ -4,7 +4,7 @@ mod terminal;
 
 use super::args::{BackupFilter, RepositoryArgs, warn_if_hidden};
 use crate::{
-    context::CommandContext,
+    context::{CommandContext, block_on},
     output::{self, Format, humanize_bytes},
     report::{Exit, Failure, help, in_flags},
 };
@@ -102,7 +102,7 @@ struct FallenJson<'a> {
 
 impl ListArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
-        let (url, listings, fallen) = context.block_on(async {
+        let (url, listings, fallen) = block_on(async {
             let repository = self.repository.open().await?;
             let (mut listings, mut fallen) = (Vec::new(), Vec::new());
             let clusters = self.filter.named_or_stored_clusters(&repository).await?;

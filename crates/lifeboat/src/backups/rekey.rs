@@ -6,7 +6,7 @@ use super::{
     history::rewritten::report_rekeyed,
 };
 use crate::{
-    context::CommandContext,
+    context::{CommandContext, block_on},
     output::{self, Format},
     report::Failure,
 };
@@ -89,7 +89,7 @@ impl RekeyArgs {
             ));
         }
         let place = self.repository.place()?;
-        context.block_on(async {
+        block_on(async {
             let repository = Repository::open(place.store.clone()).await?;
             let cluster = one_cluster(&repository, self.cluster.as_ref()).await?;
             let listing = repository.backups(&cluster).await?;
@@ -97,7 +97,9 @@ impl RekeyArgs {
             let has_history = repository.history(&cluster).await?.next_number > 1;
             let with_history = has_history && self.all;
             if has_history && !self.all {
-                info_line!("note: the history of {cluster} keeps its current keys; pass --all to re-encrypt it too");
+                info_line!(
+                    "note: the history of {cluster} keeps its current keys; pass --all to re-encrypt it too"
+                );
             }
             let keys = if with_history {
                 place.configured_identities(&self.identities)?

@@ -5,7 +5,7 @@ mod plan;
 use super::{args::setting, events::Show, export::report_extracted};
 use crate::{
     commands::findings::print_finding,
-    context::CommandContext,
+    context::{CommandContext, block_on},
     encryption_at_rest::warn_of_key_dependencies,
     interrupt::Interrupt,
     quiet::is_quiet,
@@ -16,7 +16,8 @@ use crate::{
     undone::{UndoneLookup, UndoneSummary},
 };
 use backup::{Watcher, fetch::FetchError, include::check_absent_or_empty};
-use history::{ChosenPoint, HistoryError, RestorePoint};
+use futures::FutureExt;
+use history::{ChosenPoint, HistoryError, ReplayPurpose, RestorePoint};
 use inspect::UndoneSearch;
 use jiff::Timestamp;
 use plan::Plan;
@@ -79,18 +80,15 @@ fn name_next_backup(failure: Failure, chosen: &ChosenPoint) -> Failure {
 }
 
 /// Fetches the point with a progress bar.
-fn fetch_point(
-    context: &CommandContext,
-    point: &RepositoryPoint,
-    interrupt: &Interrupt,
-) -> Result<LoadedPoint, Failure> {
+fn fetch_point(point: &RepositoryPoint, interrupt: &Interrupt) -> Result<LoadedPoint, Failure> {
     let chosen = &point.chosen;
-    context.block_on(interrupt.cut_short(async {
+    block_on(interrupt.cut_short(async {
         let watcher = Show::reading(chosen.backup.manifest.db.bytes).watcher();
-        point.fetch_database(watcher).await.map_err(|error| match error {
-            HistoryError::Fetch(error) => name_next_backup(error.into(), chosen),
-            error => error.into(),
-        })
+        match point.fetch(ReplayPurpose::Database, watcher).await {
+            Ok(loaded) => Ok(loaded.count_keys().await),
+            Err(HistoryError::Fetch(error)) => Err(name_next_backup(error.into(), chosen)),
+            Err(error) => Err(error.into()),
+        }
     }))
 }
 
@@ -103,12 +101,18 @@ impl RestoreArgs {
         let spool = self.spool()?;
         let source = self.source_args.open(self.source.as_deref(), spool.clone())?;
         let interrupt = Interrupt::watch()?;
-        let (point, identity_failure) = context.block_on(interrupt.cut_short(source.resolve()))?;
+        let (point, identity_failure) = block_on(interrupt.cut_short(source.resolve()))?;
         if let Some(point) = point.in_repository() {
-            return self.restore_backup(context, point, identity_failure, &interrupt);
+            let mut plan = self.plan(context, point.clone(), identity_failure, &interrupt)?;
+            let replayed = self.complete_plan(context, &mut plan, &interrupt)?;
+            plan.tell(context)?;
+            plan.check_problems()?;
+            return match self.new_cluster.dry_run {
+                true => Ok(()),
+                false => self.execute(context, plan, replayed, &interrupt),
+            };
         }
-        let point =
-            context.block_on(async { Ok(point.load(&spool, |_| Watcher::none()).await?) })?;
+        let point = block_on(async { Ok(point.load(&spool, |_| Watcher::none()).await?) })?;
         let (at, given_bump) = (self.source_args.at(), self.new_cluster.given_bump());
         let pinned = point.pin(&at.point, given_bump, is_relative_time(&at.text));
         let undone = self.undone_lookup(context, None);
@@ -136,23 +140,24 @@ impl RestoreArgs {
         (dry_run || !is_quiet()).then(|| UndoneLookup::new(context, repository, cluster, dry_run))
     }
 
-    fn restore_backup(
+    /// Plans the restore from the manifest, without fetching anything.
+    fn plan(
         &self,
         context: &CommandContext,
-        point: &RepositoryPoint,
+        point: RepositoryPoint,
         identity_failure: Option<Failure>,
         interrupt: &Interrupt,
-    ) -> Result<(), Failure> {
-        let RepositoryPoint { access, chosen, .. } = point;
+    ) -> Result<Plan, Failure> {
+        let RepositoryPoint { access, chosen, .. } = &point;
         let (manifest, given_bump) = (&chosen.backup.manifest, self.new_cluster.given_bump());
-        let mut planned = self.new_cluster.plan_cluster_of_point(point)?;
+        let planned = self.new_cluster.plan_cluster_of_point(&point)?;
         let mut problems = Vec::from_iter(
             identity_failure.or_else(|| point.check_decryptable().err().map(Failure::from)),
         );
-        let choosing = FilesOfPoint::choose(point, self.include_to.is_some(), |id| {
+        let choosing = FilesOfPoint::choose(&point, self.include_to.is_some(), |id| {
             format!("to get them, restore it to another directory with --at {id}")
         });
-        let files = context.block_on(interrupt.cut_short(async { Ok(choosing.await?) }))?;
+        let files = block_on(interrupt.cut_short(async { Ok(choosing.await?) }))?;
         let rooms = self.rooms(&planned, chosen, &files.manifest, &mut problems)?;
         let is_relative = is_relative_time(&self.source_args.at().text);
         let config = self.source_args.repository.config.as_deref();
@@ -164,40 +169,52 @@ impl RestoreArgs {
             .or_else(|| point.pin(given_bump, is_relative, Timestamp::now()));
         let bump = pinned.as_ref().map_or(bump, |pinned| pinned.bump);
         problems.extend(self.new_cluster.check_same_on_each_host(&planned, pinned.clone()).err());
-        // Only a replay shows whether its result fits the quota and has the current members. It also
-        // finds the key count and the etcd version for the plan.
-        let dry_run = self.new_cluster.dry_run;
-        let replayed = (chosen.replays_changes() && problems.is_empty()).then(|| {
-            if !dry_run {
-                report_choice(point);
+        let (dry_run, margin, undone) =
+            (self.new_cluster.dry_run, self.margin(), UndoneSummary::default());
+        Ok(Plan { dry_run, point, planned, files, pinned, margin, bump, rooms, undone, problems })
+    }
+
+    /// Adds what only history shows: the key count, the etcd version, and what is undone. Returns
+    /// the point if it was replayed, which also shows whether it fits the quota.
+    fn complete_plan(
+        &self,
+        context: &CommandContext,
+        plan: &mut Plan,
+        interrupt: &Interrupt,
+    ) -> Result<Option<LoadedPoint>, Failure> {
+        let mut replayed = None;
+        if plan.point.chosen.replays_changes() && plan.problems.is_empty() {
+            if !plan.dry_run {
+                report_choice(&plan.point);
             }
-            fetch_point(context, point, interrupt)
-        });
-        let replayed = match replayed {
-            // A dry run prints its plan first.
-            Some(Err(failure)) if !dry_run => return Err(failure),
-            replayed => replayed,
-        };
-        let fetched = replayed.as_ref().and_then(|it| it.as_ref().ok()?.in_repository());
-        let counting = async { Ok(fetched.unwrap_or(point).clone().count_keys().await) };
-        let counted = context.block_on(interrupt.cut_short(counting))?;
-        planned.notes.extend(self.new_cluster.note_version(&counted));
-        let undone = match self.undone_lookup(context, Some(&access.cluster)) {
-            Some(lookup) => lookup.run(UndoneSearch::of_point(&counted), Some(interrupt))?,
-            None => UndoneSummary::default(),
-        };
-        let plan = Plan { args: self, point: &counted, planned: &planned, bump, rooms, undone };
-        plan.tell(context, &problems)?;
-        files.note.iter().for_each(|note| info_line!("note: {note}"));
-        let mut problems = problems.into_iter();
-        if let Some(first) = problems.next() {
-            problems.for_each(|problem| problem.warn());
-            return Err(first);
+            match fetch_point(&plan.point, interrupt) {
+                Ok(loaded) => replayed = Some(loaded),
+                Err(failure) if plan.dry_run && !interrupt.is_requested() => {
+                    plan.problems.push(failure);
+                }
+                Err(failure) => return Err(failure),
+            }
         }
-        if dry_run {
-            return replayed.transpose().map(drop);
+        match replayed.as_ref().and_then(LoadedPoint::in_repository) {
+            Some(counted) => plan.point = counted.clone(),
+            None => block_on(interrupt.cut_short(plan.point.count_keys().map(Ok)))?,
         }
-        let loaded = replayed.unwrap_or_else(|| fetch_point(context, point, interrupt))?;
+        plan.planned.notes.extend(self.new_cluster.note_version(&plan.point));
+        if let Some(lookup) = self.undone_lookup(context, Some(&plan.point.access.cluster)) {
+            plan.undone = lookup.run(UndoneSearch::of_point(&plan.point), Some(interrupt))?;
+        }
+        Ok(replayed)
+    }
+
+    fn execute(
+        &self,
+        context: &CommandContext,
+        plan: Plan,
+        replayed: Option<LoadedPoint>,
+        interrupt: &Interrupt,
+    ) -> Result<(), Failure> {
+        let Plan { point, mut planned, files, pinned, bump, .. } = plan;
+        let loaded = replayed.map_or_else(|| fetch_point(&point, interrupt), Ok)?;
         let checked = loaded.check(print_finding)?;
         warn_of_key_dependencies(&checked, interrupt)?;
         if planned.lacks_members {
@@ -207,7 +224,7 @@ impl RestoreArgs {
         // Before anything is put in place: whatever is wrong with them is known then.
         match (&self.include_to, &files.manifest.include) {
             (Some(directory), _) => {
-                let unpacked = context.block_on(async { Ok(files.extract(directory).await?) })?;
+                let unpacked = block_on(async { Ok(files.extract(directory).await?) })?;
                 unpacked.inspect(|unpacked| report_extracted(unpacked, directory));
             }
             (None, Some(include)) => info_line!(

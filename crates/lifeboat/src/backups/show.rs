@@ -5,7 +5,7 @@ use super::{
     list::{BackupJson, fields, state, warn_fallen, warn_unreadable},
 };
 use crate::{
-    context::CommandContext,
+    context::{CommandContext, block_on},
     encryption_at_rest::describe_key,
     output::{self, Format, humanize_bytes},
     report::Failure,
@@ -41,7 +41,7 @@ pub(crate) struct ShowArgs {
 impl ShowArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
         super::args::warn_future_targets([&self.target]);
-        let (url, backup) = context.block_on(async {
+        let (url, backup) = block_on(async {
             let repository = self.repository.open().await?;
             let cluster = one_cluster(&repository, self.cluster.as_ref()).await?;
             let listing = repository.backups_near(&cluster, &self.target, Timestamp::now()).await?;

@@ -7,7 +7,7 @@ use super::{
     list::unreadable_failure,
 };
 use crate::{
-    context::CommandContext,
+    context::{CommandContext, block_on},
     encryption_at_rest::{EncryptionArgs, ObjectsJson, report_objects},
     interrupt::Interrupt,
     output::{self, Format},
@@ -145,7 +145,7 @@ impl VerifyArgs {
         let place = self.repository.place()?;
         let objects = self.encryption.load()?.map_or(ObjectScope::IncludedKeys, ObjectScope::Keys);
         let interrupt = Interrupt::watch()?;
-        context.block_on(async {
+        block_on(async {
             let repository = Repository::open(place.store.clone()).await?;
             let clusters = self.filter.clusters(&repository).await?;
             let spool_dir = spool_dir(self.spool_dir.as_ref(), &self.repository)?;

@@ -1,6 +1,6 @@
 use super::findings;
 use crate::{
-    context::{CommandContext, InvokedAs},
+    context::{CommandContext, InvokedAs, block_on},
     etcd_version::EtcdVersion,
     interrupt::Interrupt,
     member_data::{BaseRepositoryArgs, StateArgs, StateJson, print_first_findings, report_state},
@@ -118,7 +118,7 @@ impl SnapshotSaveArgs {
         let endpoints = context.connection.endpoints()?;
         let interrupt = Interrupt::watch()?;
         let save = self.choose_and_save(context, &connector, &endpoints);
-        let saved = context.block_on(interrupt.cut_short(save))?;
+        let saved = block_on(interrupt.cut_short(save))?;
         let Saved { endpoint, snapshot, .. } = &saved;
         self.print_report(
             context,

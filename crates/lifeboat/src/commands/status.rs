@@ -40,7 +40,7 @@ struct SnapshotStatusJson<'a> {
 
 impl SnapshotStatusArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
-        let snapshot = self.unpack.open_snapshot(context, &self.file)?;
+        let snapshot = self.unpack.open_snapshot(&self.file)?;
         let (status, _) = snapshot.status(&mut |finding| findings::print_finding(&finding))?;
         let marked = if status.version.is_empty() { EtcdVersion::V3_5 } else { EtcdVersion::V3_6 };
         let as_3_6 = context.style.release.unwrap_or(marked) >= EtcdVersion::V3_6;

@@ -1,6 +1,6 @@
 //! The FILE that a `snapshot` command reads, which may be compressed or in an archive.
 
-use crate::{backups::IdentityArgs, context::CommandContext, report::Failure};
+use crate::{backups::IdentityArgs, context::block_on, report::Failure};
 use backup::{
     Watcher,
     fetch::{FetchError, From as FetchFrom, fetch},
@@ -22,18 +22,13 @@ pub(super) struct UnpackArgs {
 
 impl UnpackArgs {
     /// Opens a snapshot in place, or unpacks it into a nameless file in the folder for temporary files.
-    pub(super) fn open_snapshot(
-        &self,
-        context: &CommandContext,
-        file: &Path,
-    ) -> Result<Snapshot<Fetched>, Failure> {
-        self.open_snapshot_in(context, file, &settings::spool_folder(None))
+    pub(super) fn open_snapshot(&self, file: &Path) -> Result<Snapshot<Fetched>, Failure> {
+        self.open_snapshot_in(file, &settings::spool_folder(None))
     }
 
     /// The same with another default for that folder.
     pub(super) fn open_snapshot_in(
         &self,
-        context: &CommandContext,
         file: &Path,
         default_spool: &Path,
     ) -> Result<Snapshot<Fetched>, Failure> {
@@ -44,7 +39,6 @@ impl UnpackArgs {
         }
         let spool = self.spool_dir.as_deref().unwrap_or(default_spool);
         let (from, identities) = (FetchFrom::File(file.to_owned()), self.identities.read()?);
-        context
-            .block_on(async { Ok(fetch(&from, &identities, spool, &Watcher::new(|_| {})).await?) })
+        block_on(async { Ok(fetch(&from, &identities, spool, &Watcher::new(|_| {})).await?) })
     }
 }

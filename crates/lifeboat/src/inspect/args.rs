@@ -2,7 +2,7 @@
 
 use crate::{
     backups::{setting, spool_dir},
-    context::CommandContext,
+    context::block_on,
     report::Failure,
     source_args::{SourceArgs, report_choice},
 };
@@ -122,8 +122,8 @@ impl ViewArgs {
     }
 
     /// Opens the source at `--at`, and reports which point was used.
-    pub(crate) fn open(&self, context: &CommandContext) -> Result<View, Failure> {
-        context.block_on(async {
+    pub(crate) fn open(&self) -> Result<View, Failure> {
+        block_on(async {
             let inspector = self.inspector().await?;
             let view = inspector.view(self.at().unwrap_or(&RestorePoint::Latest)).await?;
             report_view(&view);

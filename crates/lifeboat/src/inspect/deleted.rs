@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     connection::ConnectionArgs,
-    context::CommandContext,
+    context::{CommandContext, block_on},
     control_characters::escape_bytes,
     output::{self, Format, escape_to_one_line},
     report::Failure,
@@ -84,7 +84,7 @@ impl DeletedArgs {
         self.past.view.hint_at_file(&selection);
         let is_all = self.all || selection.is_one_kind();
         let follow = if is_all { Follow::AllDeletions } else { Follow::Deletions };
-        let timeline = context.block_on(async {
+        let timeline = block_on(async {
             let (_, mut timeline) =
                 self.past.open(&selection, follow, Some(DEFAULT_WINDOW)).await?;
             timeline.read_all().await?;

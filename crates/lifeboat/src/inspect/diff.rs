@@ -5,7 +5,7 @@ use super::{
     render::{KeyJson, name_cells},
 };
 use crate::{
-    context::CommandContext,
+    context::{CommandContext, block_on},
     control_characters::escape_bytes,
     output::{self, Format},
     report::Failure,
@@ -89,7 +89,7 @@ impl FromStr for AgainstArg {
 
 impl DiffArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
-        context.block_on(async {
+        block_on(async {
             let (view, other) = self.open_views().await?;
             let live = || self.view.source_args.live_cluster(context, Some(&view));
             let live = other.is_none().then(live).transpose()?;

@@ -2,7 +2,7 @@
 
 use super::{kubeconfig::ClientFiles, serve::ApiArgs};
 use crate::{
-    context::CommandContext,
+    context::block_on,
     interrupt::Interrupt,
     report::{Exit, Failure},
 };
@@ -40,7 +40,7 @@ pub(crate) struct KubectlArgs {
 }
 
 impl KubectlArgs {
-    pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
+    pub(crate) fn run(self) -> Result<(), Failure> {
         if let Some(flag) = self.arguments.iter().find_map(|a| cluster_flag(&a.to_string_lossy())) {
             let message =
                 format!("kubectl's {flag} is not allowed: it could select a live cluster");
@@ -50,9 +50,9 @@ impl KubectlArgs {
             let help = "install kubectl, or use `lifeboat inspect ls` and `lifeboat inspect get`";
             Failure::new(Exit::Failed, "kubectl was not found in PATH", help)
         })?;
-        let view = self.api.view.open(context)?;
+        let view = self.api.view.open()?;
         let interrupt = Interrupt::watch()?;
-        let code = context.block_on(async {
+        let code = block_on(async {
             let server = self.api.bind(view).await?;
             let files = ClientFiles::create(None, &server)?;
             let mut child = self.command(&kubectl, &files).spawn().map_err(|error| {

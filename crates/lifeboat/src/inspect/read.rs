@@ -112,7 +112,7 @@ impl<'a> DumpedJson<'a> {
 
 impl GetArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
-        let view = self.view.open(context)?;
+        let view = self.view.open()?;
         let kv = self.find_one(&view)?;
         let mut read = DumpedJson::read(&view, &kv, self.show_secrets);
         if let Some(error) = read.error.take() {
@@ -178,8 +178,8 @@ impl GetArgs {
 }
 
 impl DumpArgs {
-    pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
-        let view = self.view.open(context)?;
+    pub(crate) fn run(self) -> Result<(), Failure> {
+        let view = self.view.open()?;
         let (mut masked, mut unreadable) = (0, 0);
         let mut first_error: Option<InspectError> = None;
         let filter = Selection { prefix: self.prefix, ..Selection::default() }.resolve(&view)?;

@@ -2,7 +2,7 @@
 
 use super::{args::ViewArgs, kubeconfig::ClientFiles};
 use crate::{
-    context::CommandContext,
+    context::{CommandContext, block_on},
     interrupt::Interrupt,
     output::{Format, print_result, to_json_line},
     report::Failure,
@@ -51,10 +51,10 @@ pub(crate) struct ServeArgs {
 
 impl ServeArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
-        let view = self.api.view.open(context)?;
+        let view = self.api.view.open()?;
         let revision = view.revision();
         let interrupt = Interrupt::watch()?;
-        context.block_on(async {
+        block_on(async {
             let server = self.api.bind(view).await?;
             let files = ClientFiles::create(self.kubeconfig.as_deref(), &server)?;
             info_line!("serving revision {revision} read-only at {}; Ctrl-C stops", server.url());

@@ -52,7 +52,7 @@ struct LargestJson<'a> {
 
 impl SizeArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
-        let view = self.view.open(context)?;
+        let view = self.view.open()?;
         let filter = self.selection.to_selection().resolve(&view)?.with_key_as_prefix();
         let report = view.measure(&filter)?;
         let render = if context.format == Format::Json { render_json } else { render_text };

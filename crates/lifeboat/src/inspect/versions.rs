@@ -5,7 +5,7 @@ use super::{
     render::KeyJson,
 };
 use crate::{
-    context::CommandContext,
+    context::{CommandContext, block_on},
     control_characters::escape_bytes,
     output::{self, Format},
     report::{Exit, Failure},
@@ -53,7 +53,7 @@ impl VersionsArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
         let (target, namespace) = (Some(self.target.clone()), self.namespace.clone());
         let selection = Selection { target, namespace, ..Selection::default() };
-        let timeline = context.block_on(async {
+        let timeline = block_on(async {
             let (_, mut timeline) = self.past.open(&selection, Follow::Versions, None).await?;
             if !timeline.is_named() {
                 let message = format!("{} is a kind, not one object", self.target.display());

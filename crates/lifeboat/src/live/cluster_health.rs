@@ -10,7 +10,7 @@
 
 use etcd_live::{Connector, Endpoint, LiveError, Member, Refusal, members_of, one_line};
 
-use crate::context::{CommandContext, InvokedAs};
+use crate::context::{CommandContext, InvokedAs, block_on};
 use crate::output;
 use crate::report::{Exit, Failure};
 
@@ -28,7 +28,7 @@ impl ClusterHealthArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
         let connector = Connector::new(context.connection.connect_options()?)?;
         let endpoints = context.connection.endpoints()?;
-        let members = context.block_on(async { Ok(members_of(&connector, &endpoints).await) })?;
+        let members = block_on(async { Ok(members_of(&connector, &endpoints).await) })?;
         let members = match members {
             Ok(members) => members.members,
             Err(error) => {
@@ -36,7 +36,7 @@ impl ClusterHealthArgs {
                 return Err(error.into());
             }
         };
-        let found = context.block_on(async {
+        let found = block_on(async {
             let mut found = Vec::new();
             for member in &members {
                 found.push(MemberHealth::check(&connector, member).await);

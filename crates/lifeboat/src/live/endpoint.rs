@@ -5,7 +5,7 @@ use futures::future::join_all;
 use serde::Serialize;
 
 use super::{hashkv, health, status};
-use crate::context::CommandContext;
+use crate::context::{CommandContext, block_on};
 use crate::etcd_version::EtcdVersion;
 use crate::output::{Format, Style, join_cells, to_json_line};
 use crate::report::{Exit, Failure, help};
@@ -37,7 +37,7 @@ impl EndpointArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
         let connector = Connector::new(context.connection.connect_options()?)?;
         let given = context.connection.endpoints()?;
-        context.block_on(async {
+        block_on(async {
             let endpoints =
                 if self.cluster { announced_endpoints(&connector, &given).await? } else { given };
             match &self.command {

@@ -3,7 +3,7 @@
 use etcd_live::{Connector, Member, Members, members_of};
 
 use super::wire::{HexMembersJson, MembersJson, header_fields, id_in_fields};
-use crate::context::CommandContext;
+use crate::context::{CommandContext, block_on};
 use crate::etcd_version::EtcdVersion::{V3_5, V3_7};
 use crate::output::{self, Format, Style, join_cells, quote, to_json_line};
 use crate::report::Failure;
@@ -51,8 +51,8 @@ impl MemberListArgs {
     fn run(&self, context: &CommandContext) -> Result<(), Failure> {
         let connector = Connector::new(context.connection.connect_options()?)?;
         let endpoints = context.connection.endpoints()?;
-        let members = context
-            .block_on(async { members_of(&connector, &endpoints).await.map_err(Failure::from) })?;
+        let members =
+            block_on(async { members_of(&connector, &endpoints).await.map_err(Failure::from) })?;
         let style = Style { hex: self.hex || context.style.hex, ..context.style };
         output::print_result(&render_list(style, &members))
     }

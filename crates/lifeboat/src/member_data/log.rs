@@ -4,7 +4,7 @@ use super::{
 use crate::{
     backups::{Show, one_cluster, spool_dir},
     commands::findings::print_finding,
-    context::CommandContext,
+    context::{CommandContext, block_on},
     control_characters::escape_bytes,
     encryption_at_rest::EncryptionArgs,
     output::{self, Format},
@@ -119,7 +119,7 @@ impl LogArgs {
         if self.source.as_os_str() == "history"
             && (self.repository.repository.is_given() || !self.source.exists())
         {
-            return self.print_page(context, &context.block_on(self.read_history(&query))?, "");
+            return self.print_page(context, &block_on(self.read_history(&query))?, "");
         }
         if self.timeline.is_some() {
             return Err(Failure::new(
@@ -128,10 +128,10 @@ impl LogArgs {
                 "omit --timeline",
             ));
         }
-        if !self.source.is_dir() || self.is_chain(context) {
+        if !self.source.is_dir() || self.is_chain() {
             return self.print_page(
                 context,
-                &self.read_backup(context, &query)?,
+                &self.read_backup(&query)?,
                 "an older backup has earlier changes",
             );
         }
@@ -170,11 +170,7 @@ impl LogArgs {
         Ok(page)
     }
 
-    fn read_backup(
-        &self,
-        context: &CommandContext,
-        query: &ChangeQuery,
-    ) -> Result<ChangePage, Failure> {
+    fn read_backup(&self, query: &ChangeQuery) -> Result<ChangePage, Failure> {
         if self.follow {
             let message = format!("cannot follow {}: not a data directory", self.source.display());
             return Err(Failure::new(
@@ -196,13 +192,13 @@ impl LogArgs {
             Some(at) => {
                 let place = repository.place()?;
                 let source = OpenedSource::repository(place, cluster, &identities, at, spool)?;
-                context.block_on(fetch_point(source.with_keyring(self.encryption.load()?)))?
+                block_on(fetch_point(source.with_keyring(self.encryption.load()?)))?
             }
             None if self.source.is_dir() => {
                 let (from, at) = (FetchFrom::File(self.source.clone()), RestorePoint::Latest);
                 let source =
                     OpenedSource::external(from, DigestRule::Required, &identities, at, spool)?;
-                context.block_on(fetch_point(source))?
+                block_on(fetch_point(source))?
             }
             None => (open_snapshot(&self.source, &identities, &spool)?, None),
         };
@@ -214,12 +210,10 @@ impl LogArgs {
     }
 
     /// Returns true if the directory holds the files of etcd-backup-restore.
-    fn is_chain(&self, context: &CommandContext) -> bool {
+    fn is_chain(&self) -> bool {
         let from = FetchFrom::File(self.source.clone());
         !self.source.join("member").exists()
-            && context
-                .block_on(async { Ok(list_chain(&from).await?) })
-                .is_ok_and(|files| !files.is_empty())
+            && block_on(async { Ok(list_chain(&from).await?) }).is_ok_and(|files| !files.is_empty())
     }
 
     fn print_page(

@@ -1,7 +1,7 @@
 //! `recover agent`: what `recover` runs on a host, to ask the member there.
 
 use crate::{
-    context::CommandContext,
+    context::block_on,
     output,
     report::{Exit, Failure},
 };
@@ -13,7 +13,7 @@ use std::io::Read;
 pub(crate) struct AgentArgs {}
 
 impl AgentArgs {
-    pub(super) fn run(self, context: &CommandContext) -> Result<(), Failure> {
+    pub(super) fn run(self) -> Result<(), Failure> {
         let mut text = String::new();
         std::io::stdin().lock().read_to_string(&mut text)?;
         let question: AgentQuestion = serde_json::from_str(&text).map_err(|error| {
@@ -23,7 +23,7 @@ impl AgentArgs {
                 "this is an internal command of `lifeboat recover`",
             )
         })?;
-        let answer = context.block_on(async {
+        let answer = block_on(async {
             let Some(question) = &question.kubernetes else { return Ok(question.answer().await) };
             let report = ask_api_server(question).await;
             let error = report.as_ref().err().cloned();

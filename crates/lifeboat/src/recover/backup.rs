@@ -9,10 +9,10 @@ use super::{
 use crate::{
     backups::{IdentityArgs, RepositoryArgs, Show, join_names, load_settings, place, setting},
     commands::findings::print_finding,
-    context::CommandContext,
+    context::{CommandContext, block_on},
     default_config,
     encryption_at_rest::EncryptionArgs,
-    interrupt::Interrupt,
+    interrupt::{Interrupt, block_on_unless},
     member_data::{FileBackup, RepositoryBackups},
     report::{Exit, Failure},
     source_args::{OpenedSource, PointArg, describe_keys, print_notices},
@@ -24,6 +24,7 @@ use ::backup::{
 };
 use codec::Identities;
 use data_dir::BackupSupply;
+use futures::FutureExt;
 use history::{HistoryAccess, RestorePoint};
 use hosts::{discover::KnownMembers, spec::ClusterSpec};
 use inspect::{Undone, UndoneSearch};
@@ -152,13 +153,24 @@ impl BackupSource {
     }
 
     /// Reads the store, so it must precede [`BackupArgs::start_prefetch`].
-    fn with_member_lists(mut self, context: &CommandContext) -> Result<Self, Failure> {
+    fn with_member_lists(mut self) -> Result<Self, Failure> {
         let Some(point) = self.point.in_repository() else { return Ok(self) };
         let lists = self.chosen.member_lists.get_or_insert_default();
-        if let Err(error) = context.block_on(async { Ok(lists.read(point).await) })? {
+        if let Err(error) = block_on(async { Ok(lists.read(point).await) })? {
             stderr_line!("warning: cannot search all backups and history for members: {error}");
         }
         Ok(self)
+    }
+
+    /// Counts the keys of a point in history. This reads the history, unless it has been fetched.
+    pub(super) fn count_keys(&mut self, interrupt: Option<&Interrupt>) -> Result<(), Failure> {
+        let ResolvedPoint::Repository(point) = &mut self.point else { return Ok(()) };
+        if let Some(counted) = self.fetched.as_ref().and_then(CheckedPoint::in_repository) {
+            **point = counted.clone();
+        } else if point.chosen.replays_changes() {
+            block_on_unless(interrupt, point.count_keys().map(Ok))?;
+        }
+        Ok(())
     }
 
     pub(super) fn hold_against_pruning(&self) -> Option<HeldPoint> {
@@ -169,11 +181,7 @@ impl BackupSource {
 impl BackupArgs {
     /// Selects the cluster of a command without a cluster file. The repository is opened only if
     /// nothing else names one, so that a run can resume while the store is down.
-    pub(super) fn name_cluster(
-        &mut self,
-        context: &CommandContext,
-        given: Option<&str>,
-    ) -> Result<String, Failure> {
+    pub(super) fn name_cluster(&mut self, given: Option<&str>) -> Result<String, Failure> {
         let configured =
             || match &load_settings(self.repository.config.as_deref()).ok()??.clusters[..] {
                 [only] if self.backup.is_none() => Some(only.name.to_string()),
@@ -189,8 +197,7 @@ impl BackupArgs {
             BackupLocation::Configured if self.repository.is_given() => self.repository.place()?,
             _ => return Ok("etcd".to_owned()),
         };
-        let known = context
-            .block_on(async { Ok(Repository::open(place.store).await?.clusters().await?) })?;
+        let known = block_on(async { Ok(Repository::open(place.store).await?.clusters().await?) })?;
         match &known[..] {
             [only] => Ok(only.to_string()),
             _ => Err(Failure::new(
@@ -202,11 +209,7 @@ impl BackupArgs {
     }
 
     /// Finds the backup without fetching it.
-    pub(super) fn find_backup(
-        &self,
-        context: &CommandContext,
-        spec: &ClusterSpec,
-    ) -> Result<BackupSource, Failure> {
+    pub(super) fn find_backup(&self, spec: &ClusterSpec) -> Result<BackupSource, Failure> {
         match self.locate_backup(spec) {
             BackupLocation::File(file) => match self.repository_point() {
                 None | Some(RestorePoint::Latest) => self.open_file(&file),
@@ -216,8 +219,8 @@ impl BackupArgs {
                     "pass a repository to --backup, or omit --at",
                 )),
             },
-            BackupLocation::Repo(repo) => self.open_repository(context, spec, Some(&repo)),
-            BackupLocation::Configured => match self.open_repository(context, spec, None) {
+            BackupLocation::Repo(repo) => self.open_repository(spec, Some(&repo)),
+            BackupLocation::Configured => match self.open_repository(spec, None) {
                 Err(_) if !self.repository.is_given() => {
                     Err(Failure::new(Exit::Usage, "no backup was specified", WAYS))
                 }
@@ -263,17 +266,40 @@ impl BackupArgs {
     /// Finds the backup. It may be missing if the data of a member are restored, as it is only compared with them then.
     pub(super) fn find_backup_if_needed(
         &self,
-        context: &CommandContext,
         spec: &ClusterSpec,
     ) -> Result<Option<BackupSource>, Failure> {
-        match (self.find_backup(context, spec), self.rescue.is_requested()) {
-            (Ok(source), _) => source.with_member_lists(context).map(Some),
+        match (self.find_backup(spec), self.rescue.is_requested()) {
+            (Ok(source), _) => source.with_member_lists().map(Some),
             (Err(failure), true) => {
                 stderr_line!("no backup to compare with: {}", failure.error);
                 Ok(None)
             }
             (Err(failure), false) => Err(offer_member_data(failure)),
         }
+    }
+
+    /// Adds the key count and the etcd version to a plan that restores a repository's point. With
+    /// a `folder`, a point in history is replayed there and kept for the run, so it is read once.
+    pub(super) fn add_keys(
+        &self,
+        plan: &mut RecoveryPlan,
+        source: Option<&mut BackupSource>,
+        folder: Option<&Path>,
+        interrupt: Option<&Interrupt>,
+    ) -> Result<(), Failure> {
+        let Some(source) = source else { return Ok(()) };
+        if let Some(folder) = folder.filter(|_| is_worth_fetching(plan))
+            && source.point.in_repository().is_some_and(|it| it.chosen.replays_changes())
+        {
+            source.fetched = Some(self.fetch_backup(source, folder, interrupt)?);
+        }
+        // A key loss also concerns a member's data, which is restored instead of the point.
+        source.count_keys(interrupt)?;
+        if let Some(point) = source.point.in_repository().filter(|_| plan.rescue.is_none()) {
+            plan.backup.keys = describe_keys(point);
+            plan.backup.version.clone_from(&point.etcd_version);
+        }
+        Ok(())
     }
 
     /// Adds what the recovery undoes to a plan that restores the backup.
@@ -313,11 +339,7 @@ impl BackupArgs {
     }
 
     /// Finds the backup that an earlier run has chosen.
-    pub(super) fn find_planned_backup(
-        &self,
-        context: &CommandContext,
-        plan: &RecoveryPlan,
-    ) -> Result<BackupSource, Failure> {
+    pub(super) fn find_planned_backup(&self, plan: &RecoveryPlan) -> Result<BackupSource, Failure> {
         let as_planned = |source| BackupSource { chosen: plan.backup.clone(), ..source };
         let Some(point) = plan.backup.to_fixed_point() else {
             return self.open_file(Path::new(&plan.backup.from)).map(as_planned);
@@ -327,8 +349,7 @@ impl BackupArgs {
             backup_cluster: plan.backup.cluster.as_deref().map(str::parse).transpose()?,
             ..self.clone()
         };
-        let open =
-            |repo: Option<&str>| again.open_repository(context, &plan.spec, repo).map(as_planned);
+        let open = |repo: Option<&str>| again.open_repository(&plan.spec, repo).map(as_planned);
         // The repository is opened as it is named now, with its options, or else by the plan's URL.
         // The default config file counts only for a run that was started with a config file.
         let may_use_config = default_config::fallback().is_none()
@@ -356,11 +377,10 @@ impl BackupArgs {
     /// Reads the members from the manifest of the backup.
     pub(super) fn read_members(
         &self,
-        context: &CommandContext,
         cluster: hosts::spec::ClusterName,
     ) -> Result<KnownMembers, Failure> {
         let spec = ClusterSpec { cluster, ..ClusterSpec::default() };
-        let source = self.find_backup(context, &spec)?;
+        let source = self.find_backup(&spec)?;
         source.list_members().ok_or_else(|| {
             Failure::new(
                 Exit::Usage,
@@ -437,7 +457,6 @@ impl BackupArgs {
 
     fn open_repository(
         &self,
-        context: &CommandContext,
         spec: &ClusterSpec,
         repo: Option<&str>,
     ) -> Result<BackupSource, Failure> {
@@ -446,7 +465,7 @@ impl BackupArgs {
             None => self.repository.place()?,
         };
         let at = select_point(self.repository_point(), spec).map_err(explain_point)?;
-        let cluster = context.block_on(async {
+        let cluster = block_on(async {
             let repository = match Repository::open(place.store.clone()).await {
                 Err(RepositoryError::NotARepository { url, view: None }) => {
                     return Err(Failure::new(
@@ -479,11 +498,9 @@ impl BackupArgs {
         // The run's folder does not exist yet, and nothing is unpacked to choose a point.
         let source =
             OpenedSource::repository(place, cluster, &self.identities, at, std::env::temp_dir())?;
-        let point =
-            context.block_on(resolve_point(source.with_keyring(self.encryption.load()?)))?;
-        let chosen = ChosenBackup { keys: describe_keys(&point), ..ChosenBackup::of_point(&point) };
+        let point = block_on(resolve_point(source.with_keyring(self.encryption.load()?)))?;
         Ok(BackupSource {
-            chosen,
+            chosen: ChosenBackup::of_point(&point),
             point: ResolvedPoint::Repository(point),
             prefetch: None,
             fetched: None,
@@ -590,7 +607,6 @@ impl BackupArgs {
     /// Fetches the backup to `folder`, unless a flag names another one, and checks it.
     pub(super) fn fetch_backup(
         &self,
-        context: &CommandContext,
         source: &mut BackupSource,
         folder: &Path,
         interrupt: Option<&Interrupt>,
@@ -611,12 +627,17 @@ impl BackupArgs {
                 }
             }
         };
-        let loaded = match interrupt {
-            Some(interrupt) => context.block_on(interrupt.cut_short(loading)),
-            None => context.block_on(loading),
-        }?;
-        Ok(loaded.check(print_finding)?)
+        Ok(block_on_unless(interrupt, loading)?.check(print_finding)?)
     }
+}
+
+/// Whether the plan restores the backup, and passes the preflight checks.
+pub(super) fn is_worth_fetching(plan: &RecoveryPlan) -> bool {
+    let findings = plan.run_preflight(std::env::consts::ARCH);
+    plan.rescue.is_none()
+        && !plan.files_only
+        && findings.problems.is_empty()
+        && findings.held.is_empty()
 }
 
 /// The variables that the plan names, with their values, for hosts that fetch the backup by themselves.

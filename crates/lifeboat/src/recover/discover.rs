@@ -5,7 +5,7 @@ use super::{
     platform::{print_if_discovered, refuse_replacement},
 };
 use crate::{
-    context::CommandContext,
+    context::{CommandContext, block_on},
     report::{Exit, Failure},
 };
 use etcd_live::{Connector, Endpoint, real_members_of};
@@ -113,8 +113,7 @@ impl DiscoverArgs {
         }
         let known = self.read_known_members(context, backup, self.from_backup)?;
         let hosts = self.list_hosts(known.as_ref(), |it| host_of_url(it.peer_urls.first()?));
-        let sources =
-            self.visit(context, backup, known, if self.no_visit { &[] } else { &hosts })?;
+        let sources = self.visit(backup, known, if self.no_visit { &[] } else { &hosts })?;
         match backup {
             Some(backup) => print_if_discovered(context, &sources, backup, as_shell)?,
             None => refuse_replacement(&sources)?,
@@ -128,10 +127,9 @@ impl DiscoverArgs {
     /// Finds the backup for a platform's procedure.
     pub(super) fn find_platform_backup(
         &self,
-        context: &CommandContext,
         backup: &BackupArgs,
     ) -> Result<Option<BackupSource>, Failure> {
-        backup.find_for_export(context, self.cluster.clone(), self.uses_backup_members())
+        backup.find_for_export(self.cluster.clone(), self.uses_backup_members())
     }
 
     /// The hosts that the flags name, for a recovery without a cluster file.
@@ -200,7 +198,7 @@ impl DiscoverArgs {
                 "warning: {HOST_PLACEHOLDER} is a placeholder; name the hosts with --discover"
             );
         } else if self.is_requested() && !self.no_visit && platform != Platform::Talos {
-            return self.visit(context, None, known, &hosts);
+            return self.visit(None, known, &hosts);
         }
         let hosts = hosts.into_iter();
         let hosts = hosts.map(|host| HostReport { host, ..HostReport::default() }).collect();
@@ -223,7 +221,6 @@ impl DiscoverArgs {
 
     fn visit(
         &self,
-        context: &CommandContext,
         backup: Option<&BackupArgs>,
         known: Option<KnownMembers>,
         hosts: &[String],
@@ -237,7 +234,7 @@ impl DiscoverArgs {
             ssh.config.is_none() && ssh.options.is_empty() && rustix::process::geteuid().is_root();
         ssh.local = (may_skip_ssh && hosts.iter().any(is_own)).then_some(true);
         stderr_line!("inspecting hosts: {}", hosts.len());
-        let hosts = context.block_on(async { Ok(visit_hosts(&ssh, hosts).await?) })?;
+        let hosts = block_on(async { Ok(visit_hosts(&ssh, hosts).await?) })?;
         let (cluster, backup) = (self.cluster.clone(), backup.and_then(BackupArgs::to_spec));
         Ok(DiscoverySources { cluster, backup, ssh, hosts, known })
     }
@@ -257,13 +254,13 @@ impl DiscoverArgs {
                     "find the members with --discover or --from-endpoint",
                 )
             })?;
-            return backup.read_members(context, cluster).map(Some);
+            return backup.read_members(cluster).map(Some);
         }
         if self.from_endpoint.is_empty() {
             return Ok(None);
         }
         let connector = Connector::new(context.connection.connect_options()?)?;
-        let listed = context.block_on(async {
+        let listed = block_on(async {
             real_members_of(&connector, &self.from_endpoint).await.map_err(Failure::from)
         })?;
         let members = listed.members.into_iter().map(|member| KnownMember {

@@ -12,7 +12,7 @@ use super::{
     workloads::add_repeats,
 };
 use crate::{
-    context::CommandContext,
+    context::{CommandContext, block_on},
     inspect::command_line::repeat_flags,
     output,
     report::{Exit, Failure},
@@ -122,7 +122,7 @@ impl PlanArgs {
             target.locate(context, &self.cluster, &self.discover, &mut self.backup)?;
         let spec = found.spec.clone();
         let asks = self.ask || self.backup.rescue.is_requested() || self.cluster.spec.is_none();
-        let (mut survey, drills) = context.block_on(async {
+        let (mut survey, drills) = block_on(async {
             let access = source.as_ref().and_then(BackupSource::repository_access);
             let drills = access.map(KnownDrills::start_reading);
             let fleet = self.patience.connect(&spec)?;
@@ -141,6 +141,7 @@ impl PlanArgs {
         let serving = ServingCluster::find(&survey.answers);
         let mut plan = self.backup.plan_restore(spec, survey, chosen, agent)?;
         (plan.setups, plan.files_only) = (found.setups, files_only);
+        self.backup.add_keys(&mut plan, source.as_mut(), None, None)?;
         if files_only {
             print_runbook(&plan, self.verbose)?;
             return check_plan(&plan, &self.cluster);
@@ -148,9 +149,7 @@ impl PlanArgs {
         plan.kubernetes.suspends_jobs = suspends_jobs;
         self.backup.add_undone(context, &mut plan, source.as_ref(), true, None)?;
         let folder = std::env::temp_dir();
-        if let Err(failure) =
-            add_repeats(context, &self.backup, &mut plan, source.as_mut(), &folder, None)
-        {
+        if let Err(failure) = add_repeats(&self.backup, &mut plan, source.as_mut(), &folder, None) {
             let cause = failure.error.to_string();
             let cause = output::escape_to_one_line(&cause);
             plan.backup.undone.push(("repeats".to_owned(), format!("not known: {cause}")));

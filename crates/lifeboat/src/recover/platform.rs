@@ -27,7 +27,7 @@ pub(super) fn print_selected(
     discover: &DiscoverArgs,
     backup: &BackupArgs,
 ) -> Result<(), Failure> {
-    let chosen = discover.find_platform_backup(context, backup)?;
+    let chosen = discover.find_platform_backup(backup)?;
     let sources = discover.find_platform_hosts(context, platform, chosen.as_ref())?;
     if let Some((found, host)) = sources.find_platform().filter(|(found, _)| *found != platform) {
         let message = format!("{host} runs {}, not {}", found.name(), platform.name());
@@ -57,7 +57,7 @@ pub(super) fn print_if_discovered(
         let help = "omit --as-shell to print its restore procedure, which is not a script";
         return Err(refuse(platform, host, help.to_owned()));
     }
-    let chosen = backup.find_for_export(context, sources.cluster.clone(), false)?;
+    let chosen = backup.find_for_export(sources.cluster.clone(), false)?;
     let source = backup.to_export_source(chosen.as_ref(), sources.cluster.clone());
     print_procedure(context, platform, sources, source)?;
     let help = "follow the printed procedure; no cluster file was created";

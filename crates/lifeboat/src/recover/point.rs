@@ -18,9 +18,11 @@ const HOLD_PATIENCE: Duration = Duration::from_secs(10);
 /// Resolves `at`, and prints the choice and its warnings.
 pub(super) async fn resolve_point(source: OpenedSource) -> Result<Box<RepositoryPoint>, Failure> {
     let (point, identity_failure) = source.resolve().await.map_err(improve_advice)?;
-    let ResolvedPoint::Repository(point) = point else { unreachable!("it is a repository") };
-    // The plan needs the key count and the etcd version, and is confirmed before any download.
-    let point = Box::new(point.count_keys().await);
+    let ResolvedPoint::Repository(mut point) = point else { unreachable!("it is a repository") };
+    // History is counted later, because a run that replays it need not read it twice.
+    if !point.chosen.replays_changes() {
+        point.count_keys().await;
+    }
     let (chosen, at) = (&point.chosen, &point.requested);
     if let Some(replay) = &chosen.replay {
         stderr_line!("using {}", replay.describe(at, Timestamp::now()));

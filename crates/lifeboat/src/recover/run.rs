@@ -108,7 +108,7 @@ impl RunArgs {
         }
         self.sheet.take_operand(&mut self.cluster, &mut self.discover)?;
         if let Some(name) = self.discover.cluster.as_deref().filter(|_| self.sheet.sheet) {
-            self.backup.name_cluster(context, Some(name))?;
+            self.backup.name_cluster(Some(name))?;
         }
         let health_timeout = self.sheet.read_timeout()?;
         let target =
@@ -205,7 +205,7 @@ impl RunArgs {
         let (spec, files_only) = (found.spec.clone(), self.sheet.files_only);
         if let Some(source) = source.as_mut().filter(|_| !self.backup.rescue.is_requested()) {
             *hold = source.hold_against_pruning();
-            // No disk space is used for a run that still has to be confirmed.
+            // Before a confirmation, only what the plan needs is downloaded.
             if self.yes && !files_only {
                 self.backup.start_prefetch(source, runs.folder());
             }
@@ -216,22 +216,20 @@ impl RunArgs {
         unless_interrupted(interrupt, survey.release_ended_runs(runs, &spec.cluster, fleet))?;
         found.anticipate(&mut survey);
         let chosen = self.backup.choose_source(&spec, &mut survey, source.as_ref())?;
-        // Files that differ may show that the serving cluster is a new one.
-        self.refuse_cluster_in_use(&survey.answers, &chosen.backup)
-            .inspect_err(|_| stderr_text!("{}", describe_setups(&found.setups, false)))?;
+        if let Err(refused) = self.refuse_cluster_in_use(&survey.answers, &chosen.backup) {
+            // A key loss is reported before the user overrides the refusal.
+            source.iter_mut().try_for_each(|source| source.count_keys(Some(interrupt)))?;
+            // Files that differ may show that the serving cluster is a new one.
+            stderr_text!("{}", describe_setups(&found.setups, false));
+            return Err(refused);
+        }
         let mut plan = self.backup.plan_restore(spec, survey, chosen, agent)?;
         (plan.setups, plan.files_only) = (found.setups, files_only);
         plan.kubernetes.suspends_jobs = self.suspend_jobs == Some(true);
         plan.by = Some(runs.current_holder()?);
+        self.backup.add_keys(&mut plan, source.as_mut(), Some(runs.folder()), Some(interrupt))?;
         self.backup.add_undone(context, &mut plan, source.as_ref(), !self.yes, Some(interrupt))?;
-        add_repeats(
-            context,
-            &self.backup,
-            &mut plan,
-            source.as_mut(),
-            runs.folder(),
-            Some(interrupt),
-        )?;
+        add_repeats(&self.backup, &mut plan, source.as_mut(), runs.folder(), Some(interrupt))?;
         stderr_text!("{}", render_summary(&plan, Timestamp::now()));
         let may_split = self.backup.left_out.check(&plan, fleet, interrupt)?;
         check_plan(&plan, &self.cluster)?;
@@ -319,14 +317,14 @@ impl RunArgs {
         let mut built = match unless_interrupted(interrupt, run.prepare())? {
             Some(built) => built,
             None if run.plan.files_only => BuiltData::default(),
-            None => self.build_data(context, run, source, interrupt)?,
+            None => self.build_data(run, source, interrupt)?,
         };
         let inputs = self.load_inputs(context, run, access, interrupt)?;
         let mut executed = unless_interrupted(interrupt, run.execute(&built, &inputs));
         let error = executed.as_ref().err().and_then(|failure| failure.error.downcast_ref());
         if let Some(file) = error.and_then(|error| run.find_damaged_file(&built, error)) {
             stderr_line!("{} has changed since it was built: rebuilding the data", file.display());
-            built = self.build_data(context, run, None, interrupt)?;
+            built = self.build_data(run, None, interrupt)?;
             executed = unless_interrupted(interrupt, run.execute(&built, &inputs));
         }
         let verified = executed?;
@@ -348,9 +346,8 @@ impl RunArgs {
         }
         let backup = plan.other_backup.as_ref().unwrap_or(&plan.backup).clone();
         if access.is_none() && backup.name.is_some() && run.needs_files()? {
-            let source = self
-                .backup
-                .find_planned_backup(context, &RecoveryPlan { backup, ..plan.clone() })?;
+            let source =
+                self.backup.find_planned_backup(&RecoveryPlan { backup, ..plan.clone() })?;
             access = source.repository_access().cloned();
         }
         let secrets = self.backup.read_secrets(context, plan)?;
@@ -360,7 +357,6 @@ impl RunArgs {
     /// Fetches and verifies the backup or the member's data, and builds the new data from it.
     fn build_data(
         &self,
-        context: &CommandContext,
         run: &RecoveryRun<'_>,
         source: Option<BackupSource>,
         interrupt: &Interrupt,
@@ -371,11 +367,10 @@ impl RunArgs {
                 fetch_member_data(run, self.backup.supply_bases(plan, journal), interrupt)?
             }
             (None, Some(source)) => source,
-            (None, None) => self.backup.find_planned_backup(context, plan)?,
+            (None, None) => self.backup.find_planned_backup(plan)?,
         };
         let begun = Instant::now();
-        let point =
-            self.backup.fetch_backup(context, &mut source, journal.folder(), Some(interrupt))?;
+        let point = self.backup.fetch_backup(&mut source, journal.folder(), Some(interrupt))?;
         warn_of_key_dependencies(&point, interrupt)?;
         let (folder, progress) = (journal.build_dir(), ByteProgress::of_restore());
         let built =

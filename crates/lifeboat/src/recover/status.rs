@@ -2,7 +2,7 @@
 
 use super::{progress_view::show_progress, select_run::RunSelector};
 use crate::{
-    context::CommandContext,
+    context::{CommandContext, block_on},
     output::{self, Format},
     report::{Exit, Failure, help},
 };
@@ -23,7 +23,7 @@ pub(crate) struct StatusArgs {
 impl StatusArgs {
     pub(super) fn run(self, context: &CommandContext) -> Result<(), Failure> {
         let (runs, plan, journal) = self.selector.find_run()?;
-        let report = context.block_on(async {
+        let report = block_on(async {
             let fleet = Fleet::new(&plan.spec, show_progress(&plan.spec))?;
             let fleet = &fleet.with_patience(Some(Duration::ZERO));
             Ok(RecoveryRun { plan: &plan, journal: &journal, fleet }.report(&runs).await?)

@@ -7,7 +7,7 @@ use super::{
     platform::print_selected,
 };
 use crate::{
-    context::CommandContext,
+    context::{CommandContext, block_on},
     inspect::command_line::repeat_flags,
     report::{Exit, Failure, help},
 };
@@ -38,7 +38,7 @@ impl Target {
             let spec = cluster.load_spec()?;
             return Ok(Self { name: spec.cluster.clone(), file: Some(spec) });
         }
-        let name = backup.name_cluster(context, discover.cluster.as_deref())?.parse();
+        let name = backup.name_cluster(discover.cluster.as_deref())?.parse();
         let name =
             name.map_err(|error| Failure::new(Exit::Usage, format!("{error}"), "pass --cluster"))?;
         Ok(Self { name, file: None })
@@ -54,11 +54,11 @@ impl Target {
     ) -> Result<(DiscoveredCluster, Option<BackupSource>), Failure> {
         if let Some(spec) = self.file {
             backup.rescue.resolve_member(&spec)?;
-            let source = backup.find_backup_if_needed(context, &spec)?;
+            let source = backup.find_backup_if_needed(&spec)?;
             return Ok((DiscoveredCluster { spec, ..DiscoveredCluster::default() }, source));
         }
         let named = ClusterSpec { cluster: self.name.clone(), ..ClusterSpec::default() };
-        let mut source = backup.find_backup_if_needed(context, &named)?;
+        let mut source = backup.find_backup_if_needed(&named)?;
         let request = DiscoveryRequest {
             cluster: self.name.clone(),
             // A URL that was rejected may contain credentials.
@@ -70,7 +70,7 @@ impl Target {
             from_member: backup.rescue.is_requested(),
             has_password: context.connection.connect_options()?.credentials.is_some(),
         };
-        let found = context.block_on(async { Ok(request.discover().await) })?;
+        let found = block_on(async { Ok(request.discover().await) })?;
         if let Err(DiscoveryError::Procedure(platform)) = &found {
             print_selected(context, *platform, discover, backup)?;
         }

@@ -1,11 +1,8 @@
 //! What `recover` prints about the clients of the restored data.
 
-use super::backup::{BackupArgs, BackupSource};
+use super::backup::{BackupArgs, BackupSource, is_worth_fetching};
 use crate::{
-    context::{CommandContext, block_on},
-    inspect::command_line::repeat_flags,
-    interrupt::Interrupt,
-    output,
+    context::block_on, inspect::command_line::repeat_flags, interrupt::Interrupt, output,
     report::Failure,
 };
 use hosts::quote;
@@ -16,24 +13,20 @@ use std::path::Path;
 /// Adds the workloads that will repeat to the plan of a Kubernetes cluster. This fetches the
 /// backup to `folder`, and keeps it in `source` for the run.
 pub(super) fn add_repeats(
-    context: &CommandContext,
     backup: &BackupArgs,
     plan: &mut RecoveryPlan,
     source: Option<&mut BackupSource>,
     folder: &Path,
     interrupt: Option<&Interrupt>,
 ) -> Result<(), Failure> {
-    let Some(source) = source.filter(|_| plan.rescue.is_none() && !plan.files_only) else {
-        return Ok(());
-    };
+    let Some(source) = source else { return Ok(()) };
     let stored = source.point.in_repository().map(|it| &it.chosen.backup.manifest.etcd);
     let is_kubernetes =
         stored.map_or(plan.find_api_host().is_some(), |it| it.kubernetes_uid.is_some());
-    // A plan that will be refused is not worth the download.
-    if !is_kubernetes || !plan.run_preflight(std::env::consts::ARCH).problems.is_empty() {
+    if !is_kubernetes || !is_worth_fetching(plan) {
         return Ok(());
     }
-    let point = backup.fetch_backup(context, source, folder, interrupt)?;
+    let point = backup.fetch_backup(source, folder, interrupt)?;
     let mut lines = describe_repeats(&point.snapshot.db(), Timestamp::now());
     source.fetched = Some(point);
     if !lines.is_empty() {

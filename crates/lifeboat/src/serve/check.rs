@@ -2,7 +2,7 @@
 
 use super::find_config_file;
 use crate::{
-    context::CommandContext,
+    context::{CommandContext, block_on},
     output::{self, Format},
     report::{Exit, Failure},
 };
@@ -45,12 +45,11 @@ impl ConfigCheckArgs {
         let file = find_config_file(self.file.clone().or(self.config.clone()))?;
         let scope = if self.offline { ProbeScope::Offline } else { ProbeScope::Online };
         if self.in_service {
-            let found =
-                context.block_on(async { Ok(probe_inside_service(&file, scope).await?) })?;
+            let found = block_on(async { Ok(probe_inside_service(&file, scope).await?) })?;
             return output::print_result(&output::to_json_line(&found));
         }
         let warn = |why| stderr_line!("warning: cannot run the tests as {UNIT}: {why}");
-        let report = context.block_on(async {
+        let report = block_on(async {
             match ConfigCheck::run(&file, scope, warn).await {
                 Err(SettingsError::Problems(problems)) => Err(report_problems(&file, &problems)),
                 report => Ok(report?),

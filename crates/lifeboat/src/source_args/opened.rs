@@ -72,8 +72,7 @@ impl OpenedSource {
     /// Resolves the point and prints its notices. A failure to read a repository's identities is
     /// returned next to the point, so that a plan can list it among its problems.
     pub(crate) async fn resolve(self) -> Result<(ResolvedPoint, Option<Failure>), Failure> {
-        let (point, identity_failure) = self.choose(|| Show::reading(0).watcher()).await?;
-        Ok((point.count_keys_lazily().await, identity_failure))
+        self.resolve_watched(|| Show::reading(0).watcher()).await
     }
 
     /// The path of another tool's backup on this machine, and the identities that decrypt it.
@@ -82,9 +81,8 @@ impl OpenedSource {
         Some((path, &self.identities))
     }
 
-    /// Like [`Self::resolve`], without counting the keys of a repository's point. `watch` creates
-    /// the receiver of the events of another tool's backup.
-    pub(crate) async fn choose(
+    /// Like [`Self::resolve`]. `watch` creates the receiver of the events of another tool's backup.
+    pub(crate) async fn resolve_watched(
         self,
         watch: impl FnOnce() -> Watcher,
     ) -> Result<(ResolvedPoint, Option<Failure>), Failure> {
@@ -99,7 +97,7 @@ impl OpenedSource {
             None => identities,
         };
         let options = ReadOptions { spool_dir, notices: print_notices(), keyring };
-        let point = source.choose(&at, load_identities, &options).await?;
+        let point = source.resolve(&at, load_identities, &options).await?;
         Ok((point, identity_failure))
     }
 

@@ -2,7 +2,7 @@
 
 use super::{UndeleteArgs, render, write_until_interrupted};
 use crate::{
-    context::CommandContext,
+    context::{CommandContext, block_on},
     output::escape_to_one_line,
     report::{Exit, Failure},
 };
@@ -51,7 +51,7 @@ impl UndeleteArgs {
             }
             Ok(Some(find_lost(connect().await?, view, keys).await?))
         };
-        context.block_on(async {
+        block_on(async {
             let (states, before_deletion) = self.choose_states(selection, find).await?;
             let (mut backup, source) = self.read_backup(&states, selection)?;
             let client = connect().await?;

@@ -1,7 +1,11 @@
 //! `--raw` and `--stuck`: directly in etcd.
 
 use super::{UndeleteArgs, render, write_until_interrupted};
-use crate::{context::CommandContext, report::Failure, source_args::print_notices};
+use crate::{
+    context::{CommandContext, block_on},
+    report::Failure,
+    source_args::print_notices,
+};
 use etcd_live::Connection;
 use etcd_schema::KeyValue;
 use inspect::{Selection, View};
@@ -17,7 +21,7 @@ impl UndeleteArgs {
         selection: &Selection,
     ) -> Result<(), Failure> {
         let keyring = self.load_live_keyring()?;
-        context.block_on(async {
+        block_on(async {
             // The source names the cluster, so the connection is made when a view is open.
             let etcd = OnceCell::new();
             let connect = async |view: &View| {
@@ -52,7 +56,7 @@ impl UndeleteArgs {
         selection: &Selection,
     ) -> Result<(), Failure> {
         let keyring = self.load_live_keyring()?;
-        context.block_on(async {
+        block_on(async {
             let etcd = self.connect(context, None).await?;
             let prefix = self.view.etcd_prefix.as_deref();
             let stuck = StuckUndelete::prepare(etcd, selection, prefix, keyring.as_ref()).await?;

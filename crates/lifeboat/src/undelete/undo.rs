@@ -1,7 +1,7 @@
 //! `lifeboat undo`: lists the changes to Kubernetes objects, and reverts one.
 
 use crate::{
-    context::CommandContext,
+    context::{CommandContext, block_on},
     inspect::{
         args::SelectionArgs,
         command_line::{quote_bytes, repeat_flags},
@@ -84,7 +84,7 @@ impl UndoArgs {
                 "omit it, or give it a value",
             ));
         }
-        context.block_on(async {
+        block_on(async {
             let window = id.is_none().then_some(DEFAULT_WINDOW);
             let (inspector, mut timeline) =
                 self.past.open(&selection, Follow::Edits, window).await?;

@@ -1,26 +1,16 @@
 //! A point of history, restored while history goes on.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use testbed::{Etcd, EtcdOnHosts, Fault, FaultProxy, Identity, Run, S3};
 
-use testbed::{Etcd, EtcdOnHosts, Fault, FaultProxy, Identity, Run, S3, until};
-
-use crate::{Scene, WatchedRun, lifeboat};
+use crate::{Gate, Scene, WatchedRun, lifeboat};
 
 /// Goal: a continued run and hosts that pull restore the planned revision, and raise it alike. Method: the run is killed
-/// while it fetches; then the mark is moved, and more history is recorded.
+/// and its build is lost; then the mark is moved, and more history is recorded.
 #[test]
 fn a_continued_run_and_hosts_that_pull_restore_the_planned_point() {
     let scene = Scene::without_clients(EtcdOnHosts::builder(Etcd::V3_6));
     let s3 = S3::start();
-    let is_stalled = Arc::new(AtomicBool::new(false));
-    let proxy = FaultProxy::at(scene.hosts.gateway(), s3.endpoint(), {
-        let is_stalled = Arc::clone(&is_stalled);
-        move |request| match request.is("GET", "/db.") && is_stalled.load(Ordering::SeqCst) {
-            true => Fault::Stall,
-            false => Fault::Pass,
-        }
-    });
+    let proxy = FaultProxy::at(scene.hosts.gateway(), s3.endpoint(), |_| Fault::Pass);
     let repo = s3.url_through(&proxy.url(), "etcd");
     let history = |words: &[&str]| {
         let mut command = lifeboat().command(["history"]);
@@ -58,18 +48,19 @@ fn a_continued_run_and_hosts_that_pull_restore_the_planned_point() {
 
     assert!(export.is_some_and(|line| line.contains(&format!("--repo '{repo}' "))), "{script}");
 
-    is_stalled.store(true, Ordering::SeqCst);
-    let before = proxy.seen().len();
+    let claim = Gate::before(&scene.hosts[0], "mv", "*/plan.yaml.part*");
     let mut run = WatchedRun::start(&mut recover("run", "--allow-healthy"));
-    let fetches = || {
-        proxy.seen()[before..].iter().any(|(request, _)| request.is("GET", "/db.")).then_some(())
-    };
-    until("the fetch", fetches, || format!("{:?}", proxy.seen()));
+    claim.wait();
     run.kill();
+    let keys = script.stdout.lines().find_map(|line| line.split_once("  keys  ")).unwrap().1;
+    run.end().stderr_has(&[&format!("  keys  {keys}\n")]);
+    claim.open();
+    let runs = scene.state_dir.join("recover").read_dir().unwrap();
+    let build = runs.map(|run| run.unwrap().path().join("build")).find(|it| it.exists());
+    std::fs::remove_dir_all(build.unwrap()).unwrap();
     let holds =
         proxy.seen().into_iter().filter(|(request, _)| request.is("PUT", "/marks/restore-"));
     assert!(holds.count() >= 2, "the point is held by the plan, and not only by the fetch");
-    is_stalled.store(false, Ordering::SeqCst);
     Run::of(&mut history(&["mark", "good", "--remove"])).ok();
     write_and_mark("later", "good");
     capture.kill();

@@ -44,12 +44,11 @@ pub(super) async fn resolve_point(
     let repository =
         Repository::open(place.store).await.map_err(|error| Failure::caused_by(&error))?;
     let identities = || place.identities;
-    let point = if kept.is_some() {
-        RepositoryPoint::choose(repository, cluster, &at, identities, &options).await
-    } else {
-        RepositoryPoint::resolve(repository, cluster, &at, identities, &options).await
-    };
-    let point = point.map_err(|error| classify_error(&error))?;
+    let choosing = RepositoryPoint::choose(repository, cluster, &at, identities, &options);
+    let mut point = choosing.await.map_err(|error| classify_error(&error))?;
+    if kept.is_none() {
+        point.count_keys().await;
+    }
     let chosen = &point.chosen;
     point.check_decryptable().map_err(|_| missing_key(&chosen.backup.manifest, &asked.name))?;
     // Nobody reads a warning before a restore that was created with `confirm`.

@@ -3,7 +3,7 @@
 use super::{ExportArgs, Staged, show_reading};
 use crate::{
     commands::findings::print_finding,
-    context::CommandContext,
+    context::{CommandContext, block_on},
     interrupt::Interrupt,
     report::Failure,
     revision_bump::{check_bump, find_live_floor},
@@ -55,9 +55,9 @@ impl ExportArgs {
     ) -> Result<Staged, Failure> {
         let host_root = self.files_from.as_deref();
         let finding = DistributionFiles::find(self.format, included, host_root, spool_dir);
-        let mut files = context.block_on(async { Ok(finding.await?) })?;
+        let mut files = block_on(async { Ok(finding.await?) })?;
         let loading = async { Ok(point.load(spool_dir, show_reading).await?) };
-        let point = context.block_on(interrupt.cut_short(loading))?;
+        let point = block_on(interrupt.cut_short(loading))?;
         let bump = point.bump(self.bump_revision.map(RequestedBump::amount));
         let etcd_version = point.in_repository().and_then(|point| point.etcd_version.clone());
         let cluster = point.in_repository().map(|it| it.chosen.backup.manifest.cluster.clone());
@@ -69,7 +69,7 @@ impl ExportArgs {
         let bump = check_bump(self.bump_revision, floor, revision, bump).unwrap_or(bump);
         let warn = |error: export::ExportError| Failure::from(error).warn();
         let selecting = files.select_token(self.format, &source, included, spool_dir, warn);
-        context.block_on(async { Ok(selecting.await?) })?;
+        block_on(async { Ok(selecting.await?) })?;
         files.origins.iter().for_each(|origin| info_line!("using {origin}"));
         files.warnings.iter().for_each(|warning| stderr_line!("warning: {warning}"));
         let content = ExportContent {

@@ -1,6 +1,6 @@
 use super::WriteArgs;
 use crate::{
-    context::CommandContext,
+    context::{CommandContext, block_on},
     interrupt::Interrupt,
     output::{self, Format},
     report::Failure,
@@ -24,7 +24,7 @@ pub(crate) struct BaseArgs {
 impl BaseArgs {
     pub(super) fn run(self, context: &CommandContext) -> Result<(), Failure> {
         let interrupt = Interrupt::watch()?;
-        let (made, cluster) = context.block_on(async {
+        let (made, cluster) = block_on(async {
             let (access, target) = self.write.open().await?;
             let options =
                 backup::Options { spool_dir: access.spool_dir.clone(), ..Default::default() };

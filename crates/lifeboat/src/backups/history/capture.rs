@@ -5,7 +5,7 @@ use crate::{
         backup::{connect_as_configured, find_configured_cluster},
         encoding::usage,
     },
-    context::CommandContext,
+    context::{CommandContext, block_on},
     interrupt::Interrupt,
     output::{self, Format},
     report::{Failure, in_flags},
@@ -74,7 +74,7 @@ impl CaptureArgs {
                 last_stored.set(Some(event));
             }
         };
-        let outcome = context.block_on(async { Ok(capture(&job, &tell, interrupt.wait()).await?) });
+        let outcome = block_on(async { Ok(capture(&job, &tell, interrupt.wait()).await?) });
         if let Some(stored) = last_stored.take() {
             info_line!("{stored}");
         }

@@ -1,6 +1,6 @@
 use super::WriteArgs;
 use crate::{
-    context::CommandContext,
+    context::{CommandContext, block_on},
     output::{self, Format},
     report::Failure,
 };
@@ -32,7 +32,7 @@ pub(crate) struct FillArgs {
 
 impl FillArgs {
     pub(super) fn run(self, context: &CommandContext) -> Result<(), Failure> {
-        let (cluster, results) = context.block_on(async {
+        let (cluster, results) = block_on(async {
             let (access, target) = self.write.open().await?;
             let results = access
                 .fill(&StoppedMember::new(self.data_dir, self.wal_dir), &target.encoding)

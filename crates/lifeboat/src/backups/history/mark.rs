@@ -1,6 +1,6 @@
 use crate::{
     backups::args::{IdentityArgs, RepositoryArgs, one_cluster},
-    context::CommandContext,
+    context::{CommandContext, block_on},
     encryption_at_rest::EncryptionArgs,
     output::{self, Format},
     report::Failure,
@@ -58,17 +58,26 @@ impl MarkArgs {
             self.at.as_ref().unwrap_or(&RestorePoint::Latest),
         )?;
         let keyring = self.encryption.load()?;
-        let (json, text) = context.block_on(async {
+        let (json, text) = block_on(async {
             let repository = Repository::open(place.store).await?;
             let cluster = one_cluster(&repository, self.cluster.as_ref()).await?;
             if self.remove {
                 repository.remove_mark(&cluster, name).await?;
-                return Ok((json!({"cluster": cluster, "name": name.to_string(), "removed": true}), format!("removed the mark {name} of {cluster}\n")));
+                return Ok((
+                    json!({"cluster": cluster, "name": name.to_string(), "removed": true}),
+                    format!("removed the mark {name} of {cluster}\n"),
+                ));
             }
-            let access = HistoryAccess { repository, cluster: cluster.clone(), identities, spool_dir: std::env::temp_dir() };
+            let access = HistoryAccess {
+                repository,
+                cluster: cluster.clone(),
+                identities,
+                spool_dir: std::env::temp_dir(),
+            };
             let mark = match self.at {
                 Some(point) => {
-                    let (mark, warnings) = access.mark_point(name, &point, keyring.as_ref()).await?;
+                    let (mark, warnings) =
+                        access.mark_point(name, &point, keyring.as_ref()).await?;
                     warnings.iter().for_each(|warning| stderr_line!("warning: {warning}"));
                     mark
                 }
@@ -78,7 +87,13 @@ impl MarkArgs {
                 }
             };
             let json = json!({"cluster": cluster, "name": name.to_string(), "timeline": mark.timeline.number, "revision": mark.revision});
-            Ok((json, format!("marked revision {} of {cluster}; restore it with --at mark:{name}\n", mark.revision)))
+            Ok((
+                json,
+                format!(
+                    "marked revision {} of {cluster}; restore it with --at mark:{name}\n",
+                    mark.revision
+                ),
+            ))
         })?;
         output::print_result(&if context.format == Format::Json {
             output::to_json_line(&json)

@@ -1,6 +1,6 @@
 use crate::{
     backups::args::{BackupFilter, RepositoryArgs},
-    context::CommandContext,
+    context::{CommandContext, block_on},
     output::{self, Format, humanize_bytes},
     report::Failure,
 };
@@ -39,7 +39,7 @@ struct StatusJson<'a> {
 
 impl StatusArgs {
     pub(super) fn run(self, context: &CommandContext) -> Result<(), Failure> {
-        context.block_on(async {
+        block_on(async {
             let repository = self.repository.open().await?;
             let filter = BackupFilter { clusters: self.clusters, since: None, until: None };
             for cluster in filter.clusters(&repository).await? {

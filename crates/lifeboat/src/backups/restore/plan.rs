@@ -1,6 +1,5 @@
 //! What a restore will do, printed before any data directory is built.
 
-use super::RestoreArgs;
 use crate::{
     context::CommandContext,
     output::{self, Format, humanize_bytes},
@@ -19,19 +18,23 @@ use repository::{
 };
 use restore::{Room, TargetVersion};
 use serde::Serialize;
-use source::Notice;
-use source::RepositoryPoint;
+use source::{FilesOfPoint, Notice, PinnedPoint, RepositoryPoint};
 use std::path::PathBuf;
 use units::{Revision, age, ago};
 
-/// All that is known before.
-pub(super) struct Plan<'a> {
-    pub(super) args: &'a RestoreArgs,
-    pub(super) point: &'a RepositoryPoint,
-    pub(super) planned: &'a PlannedCluster,
+/// What a restore from a repository will do.
+pub(super) struct Plan {
+    pub(super) dry_run: bool,
+    pub(super) point: RepositoryPoint,
+    pub(super) planned: PlannedCluster,
+    pub(super) files: FilesOfPoint,
+    pub(super) pinned: Option<PinnedPoint>,
+    pub(super) margin: u64,
     pub(super) bump: u64,
     pub(super) rooms: Vec<Room>,
     pub(super) undone: UndoneSummary,
+    /// Why the restore is refused.
+    pub(super) problems: Vec<Failure>,
 }
 
 /// What would be restored.
@@ -94,24 +97,25 @@ struct RoomJson {
     available_bytes: u64,
 }
 
-impl Plan<'_> {
-    /// On stderr; on stdout if it is all that was asked for.
-    pub(super) fn tell(
-        &self,
-        context: &CommandContext,
-        problems: &[Failure],
-    ) -> Result<(), Failure> {
-        match (self.args.new_cluster.dry_run, context.format) {
-            (true, Format::Json) => {
-                output::print_result(&output::to_json_line(&self.json(problems)))
-            }
-            (true, _) => output::print_result(&self.text(problems)),
-            (false, _) if is_quiet() => Ok(()),
-            (false, _) => {
-                stderr_text!("{}", self.text(&[]));
-                Ok(())
-            }
+impl Plan {
+    /// Prints the plan: to stdout in a dry run, otherwise to stderr.
+    pub(super) fn tell(&self, context: &CommandContext) -> Result<(), Failure> {
+        match (self.dry_run, context.format) {
+            (true, Format::Json) => output::print_result(&output::to_json_line(&self.json()))?,
+            (true, _) => output::print_result(&self.text(&self.problems))?,
+            (false, _) if is_quiet() => {}
+            (false, _) => stderr_text!("{}", self.text(&[])),
         }
+        self.files.note.iter().for_each(|note| info_line!("note: {note}"));
+        Ok(())
+    }
+
+    /// Fails with the first problem, and prints the others.
+    pub(super) fn check_problems(&mut self) -> Result<(), Failure> {
+        let mut problems = self.problems.drain(..);
+        let first = problems.next();
+        problems.for_each(|problem| problem.warn());
+        first.map_or(Ok(()), Err)
     }
 
     /// The revision of the new cluster; of one that cannot be raised so far, the problem is told besides.
@@ -124,8 +128,8 @@ impl Plan<'_> {
         self.planned.request.target.or(of_point)
     }
 
-    fn json(&self, problems: &[Failure]) -> PlanJson<'_> {
-        let (planned, chosen) = (self.planned, &self.point.chosen);
+    fn json(&self) -> PlanJson<'_> {
+        let (planned, chosen) = (&self.planned, &self.point.chosen);
         let (url, manifest) = (self.point.access.repository.store().url(), &chosen.backup.manifest);
         let data_dirs = planned.data_dirs().into_iter();
         let members = data_dirs.clone().map(|(name, data_dir)| MemberJson { name, data_dir });
@@ -160,13 +164,13 @@ impl Plan<'_> {
                 })
                 .collect(),
             notes: &planned.notes,
-            problems: problems.iter().map(|problem| problem.error.to_string()).collect(),
+            problems: self.problems.iter().map(|problem| problem.error.to_string()).collect(),
             manifest,
         }
     }
 
     fn text(&self, problems: &[Failure]) -> String {
-        let (planned, chosen) = (self.planned, &self.point.chosen);
+        let (planned, chosen) = (&self.planned, &self.point.chosen);
         let (url, manifest) = (self.point.access.repository.store().url(), &chosen.backup.manifest);
         let (replay, now) = (chosen.replay.as_ref(), Timestamp::now());
         let mut text = match replay {
@@ -190,12 +194,12 @@ impl Plan<'_> {
             );
         }
         let revision = chosen.revision();
-        let raised = match self.args.margin() {
+        let raised = match self.margin {
             0 => "not bumped".to_owned(),
             _ => format!("bumped to {}", self.restored_revision()),
         };
         line("revision", &format!("{revision}, {raised}"));
-        if let Some(keys) = describe_keys(self.point) {
+        if let Some(keys) = describe_keys(&self.point) {
             line("keys", &keys);
         }
         line("lost", &format!("all writes{lost}, and every revision above {revision}"));
@@ -227,7 +231,7 @@ impl Plan<'_> {
             );
         }
         // They are already on stderr, but a dry run's plan may be saved and reviewed on its own.
-        if self.args.new_cluster.dry_run {
+        if self.dry_run {
             let is_loss =
                 |it: &Notice| matches!(it, Notice::Fallen(fallen) if fallen.loss.is_some());
             let notices = self.point.choice_notices().filter(|notice| !is_loss(notice));

@@ -1,7 +1,7 @@
 //! Translates the backup flags of `recover plan` into those of `export`.
 
 use super::{BackupArgs, BackupLocation, BackupSource};
-use crate::{backups::place, context::CommandContext, report::Failure};
+use crate::{backups::place, report::Failure};
 use hosts::{
     platform::ExportSource,
     quote,
@@ -14,7 +14,6 @@ impl BackupArgs {
     /// procedure may be meant for another machine, and its export fails before anything is stopped.
     pub(in crate::recover) fn find_for_export(
         &self,
-        context: &CommandContext,
         cluster: Option<ClusterName>,
         needs_members: bool,
     ) -> Result<Option<BackupSource>, Failure> {
@@ -24,12 +23,13 @@ impl BackupArgs {
             return Ok(None);
         }
         let spec = ClusterSpec { cluster: cluster.unwrap_or_default(), ..ClusterSpec::default() };
-        match self.find_backup(context, &spec) {
+        match self.find_backup(&spec) {
             Err(failure) if !needs_members => {
                 stderr_line!("warning: check the procedure's first command: {}", failure.error);
                 Ok(None)
             }
-            found => found.map(Some),
+            Err(failure) => Err(failure),
+            Ok(mut source) => source.count_keys(None).map(|()| Some(source)),
         }
     }
 

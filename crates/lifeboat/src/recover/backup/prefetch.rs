@@ -3,6 +3,7 @@
 
 use crate::{backups::Show, context::block_on, report::Failure};
 use ::backup::Watcher;
+use history::ReplayPurpose;
 use source::{LoadedPoint, RepositoryPoint};
 use std::sync::{Arc, OnceLock};
 use tokio::sync::oneshot;
@@ -27,7 +28,8 @@ impl Prefetch {
         });
         std::thread::spawn(move || {
             // If the run has ended early, nobody needs the result.
-            let _ = sender.send(block_on(async { Ok(point.fetch_snapshot(watcher).await?) }));
+            let fetching = point.fetch(ReplayPurpose::Snapshot, watcher);
+            let _ = sender.send(block_on(async { Ok(fetching.await?) }));
         });
         Self { fetched, progress, bytes }
     }

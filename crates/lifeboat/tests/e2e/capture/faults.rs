@@ -29,7 +29,12 @@ pub(super) fn replay(cluster: &Cluster, point: &str) -> (Snapshot<Verified>, Tim
         let chosen =
             access.choose_point(&point.parse().unwrap(), Timestamp::now(), &drop).await.unwrap();
         let fetched = access
-            .fetch_point(&chosen.backup.manifest, chosen.replay.as_ref(), &backup::Watcher::none())
+            .fetch_point(
+                history::ReplayPurpose::Snapshot,
+                &chosen.backup.manifest,
+                chosen.replay.as_ref(),
+                &backup::Watcher::none(),
+            )
             .await
             .unwrap();
         (

@@ -112,8 +112,9 @@ pub(crate) async fn show_point(scope: &Scope) -> Result<Page, PageError> {
 async fn read_facts(scope: Scope, at: RestorePoint) -> Result<Facts, Problem> {
     let (repository, (options, warnings)) = (scope.open_repository().await?, read_options(&scope));
     let (cluster, identities) = (scope.cluster.clone(), || scope.repository().identities.clone());
-    let point =
-        RepositoryPoint::resolve(repository.clone(), cluster, &at, identities, &options).await?;
+    let mut point =
+        RepositoryPoint::choose(repository.clone(), cluster, &at, identities, &options).await?;
+    point.count_keys().await;
     let base = point.chosen.backup.id();
     let previous = if point.chosen.replays_changes() {
         Some(base)
