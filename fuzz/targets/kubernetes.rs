@@ -4,7 +4,7 @@
 
 use kube_objects::{
     MASK, cancel_deletion, convert_to_stable, decode, decode_metadata, is_being_deleted,
-    mask_secrets, read_renewal_time, remove_unknown_fields,
+    mask_secrets, read_renewal_time,
 };
 use libfuzzer_sys::fuzz_target;
 
@@ -21,6 +21,4 @@ fuzz_target!(|value: &[u8]| {
     if convert_to_stable(&mut object) {
         assert!(!convert_to_stable(&mut object));
     }
-    remove_unknown_fields(&mut object);
-    assert!(remove_unknown_fields(&mut object).is_empty());
 });

@@ -34,6 +34,6 @@ pub use lease::read_renewal_time;
 pub use mask::{MASK, mask_as_secret, mask_secrets};
 pub use resources::Resource;
 pub use selector::{LabelSelector, SelectorError};
-pub use unknown::{UNKNOWN_FIELDS, remove_unknown_fields};
+pub use unknown::UNKNOWN_FIELDS;
 pub use validate::{has_kind, validate};
 pub use yaml::to_yaml;

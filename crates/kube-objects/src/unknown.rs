@@ -15,41 +15,6 @@ pub const UNKNOWN_FIELDS: &str = "$unknownFields";
 /// Deeper messages are shown as base64.
 const DEPTH_MAX: usize = 16;
 
-/// Removes all unknown fields, and returns their paths, such as `spec.containers[0].#99`.
-///
-/// An API server cannot accept these fields as JSON, because their names are not known.
-pub fn remove_unknown_fields(object: &mut Value) -> Vec<String> {
-    let mut removed = Vec::new();
-    remove_below(object, &mut String::new(), &mut removed);
-    removed
-}
-
-fn remove_below(value: &mut Value, path: &mut String, removed: &mut Vec<String>) {
-    let length = path.len();
-    match value {
-        Value::Object(object) => {
-            let separator = if path.is_empty() { "" } else { "." };
-            if let Some(Value::Object(fields)) = object.get(UNKNOWN_FIELDS) {
-                removed.extend(fields.keys().map(|number| format!("{path}{separator}#{number}")));
-                object.remove(UNKNOWN_FIELDS);
-            }
-            for (name, value) in object {
-                path.extend([separator, name]);
-                remove_below(value, path, removed);
-                path.truncate(length);
-            }
-        }
-        Value::Array(items) => {
-            for (index, item) in items.iter_mut().enumerate() {
-                path.push_str(&format!("[{index}]"));
-                remove_below(item, path, removed);
-                path.truncate(length);
-            }
-        }
-        _ => {}
-    }
-}
-
 /// Adds a field to the unknown fields of `object`.
 pub(crate) fn keep(object: &mut Object, number: u64, content: Wire<'_>) {
     if let Value::Object(fields) = object.entry(UNKNOWN_FIELDS).or_insert_with(|| json!({})) {

@@ -5,8 +5,8 @@ use std::path::Path;
 
 use etcd_schema::{KeyValue, bucket, records};
 use kube_objects::{
-    DecodeError, Encoding, cancel_deletion, convert_to_stable, decode, decode_metadata,
-    is_being_deleted, read_renewal_time, remove_unknown_fields,
+    DecodeError, Encoding, UNKNOWN_FIELDS, cancel_deletion, convert_to_stable, decode,
+    decode_metadata, is_being_deleted, read_renewal_time,
 };
 use serde_json::Value;
 
@@ -150,7 +150,7 @@ fn every_stored_version_decodes_completely_and_all_readers_agree() {
             assert_eq!(decode_metadata(&value), Ok(None));
             continue;
         };
-        assert_eq!(remove_unknown_fields(&mut object), [""; 0], "{key}");
+        assert!(!object.to_string().contains(UNKNOWN_FIELDS), "{key}");
 
         let mut head = object.clone();
         let fields = head.as_object_mut().unwrap();

@@ -4,7 +4,7 @@ use std::sync::LazyLock;
 
 use kube_objects::{
     MASK, cancel_deletion, convert_to_stable, decode, decode_metadata, is_being_deleted,
-    mask_secrets, read_renewal_time, remove_unknown_fields,
+    mask_secrets, read_renewal_time,
 };
 use proptest::prelude::*;
 use proptest::sample::Index;
@@ -26,7 +26,6 @@ fn read_in_every_way(value: &[u8]) {
         assert!(!cancel_deletion(value).is_ok_and(|value| is_being_deleted(&value)));
         mask_secrets(&mut object, MASK);
         convert_to_stable(&mut object);
-        remove_unknown_fields(&mut object);
     }
 }
 

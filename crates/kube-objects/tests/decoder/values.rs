@@ -1,6 +1,6 @@
 //! Values that the fixtures do not have: unknown, extreme and damaged ones.
 
-use kube_objects::{DecodeError, UNKNOWN_FIELDS, decode, decode_metadata, remove_unknown_fields};
+use kube_objects::{DecodeError, UNKNOWN_FIELDS, decode, decode_metadata};
 use serde_json::json;
 
 use crate::{cbor, decoded, field, integer, protobuf};
@@ -16,7 +16,7 @@ fn other_values_are_not_objects() {
 }
 
 #[test]
-fn unknown_fields_are_shown_and_can_be_removed() {
+fn unknown_fields_are_shown() {
     let future = [field(1, "text"), integer(2, -1), field(3, b"\xff")].concat();
     let container = [field(1, "web"), field(900, "a"), field(900, future)].concat();
     let fixed = b"\xfd\x01\x01\x02\x03\x04".to_vec();
@@ -26,7 +26,8 @@ fn unknown_fields_are_shown_and_can_be_removed() {
         pod["spec"]["containers"][0][UNKNOWN_FIELDS],
         json!({"900": ["a", {"1": ["text"], "2": [-1], "3": [{"base64": "/w=="}]}]})
     );
-    assert_eq!(remove_unknown_fields(&mut pod), ["#31", "spec.containers[0].#900"]);
+    pod.as_object_mut().unwrap().remove(UNKNOWN_FIELDS);
+    pod["spec"]["containers"][0].as_object_mut().unwrap().remove(UNKNOWN_FIELDS);
     let spec = json!({"containers": [{"name": "web"}]});
     assert_eq!(pod, json!({"apiVersion": "v1", "kind": "Pod", "spec": spec}));
 }
