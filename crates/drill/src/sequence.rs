@@ -35,7 +35,6 @@ impl Drill {
         let fetching = async {
             data::check_space(&point, scratch.path(), self.reserve_backup_space)?;
             let loaded = point.fetch(ReplayPurpose::Database, Watcher::none()).await?;
-            let loaded = loaded.count_keys().await;
             let mut detail =
                 format!("{} snapshot", humanize_bytes(loaded.snapshot.database_bytes()));
             let base = point.chosen.backup.manifest.etcd.revision;

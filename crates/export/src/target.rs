@@ -126,7 +126,7 @@ impl ExportTarget<'_> {
             if !point.chosen.replays_changes() {
                 let watcher = watch(point.chosen.backup.manifest.db.bytes);
                 let loaded = point.fetch_into(file, &room.path, watcher).await;
-                let loaded = loaded.map_err(SourceError::from)?.count_keys().await;
+                let loaded = loaded.map_err(SourceError::from)?;
                 return Ok((loaded.verify(on_finding)?, staged));
             }
         }

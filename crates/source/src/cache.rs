@@ -53,7 +53,7 @@ impl PointCache {
         let recorded = Arc::new(Mutex::new(Facts::default()));
         point.notices = record_notices(Arc::clone(&recorded), notices.clone());
         let watcher = watch(point.chosen.backup.manifest.db.bytes);
-        let loaded = point.fetch(history::ReplayPurpose::Database, watcher).await?;
+        let loaded = point.fetch_uncounted(history::ReplayPurpose::Database, watcher).await?;
         let mut point = loaded.in_repository().cloned().unwrap_or(point);
         point.notices = notices.clone();
         let mut on_finding = |finding| notices.emit(Notice::Damage(finding));

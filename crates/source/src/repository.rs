@@ -149,8 +149,18 @@ impl RepositoryPoint {
         Ok(listing.backups.iter().any(|backup| backup.manifest.include.is_some()))
     }
 
-    /// Fetches the point. `watcher` receives progress, and is dropped before any notice is reported.
+    /// Fetches the point, and reports a key loss. `watcher` receives progress, and is dropped
+    /// before any notice is reported.
     pub async fn fetch(
+        &self,
+        purpose: ReplayPurpose,
+        watcher: Watcher,
+    ) -> Result<LoadedPoint, HistoryError> {
+        Ok(self.fetch_uncounted(purpose, watcher).await?.count_keys().await)
+    }
+
+    /// Like [`fetch`](Self::fetch), for callers that only show data or have counted the keys.
+    pub async fn fetch_uncounted(
         &self,
         purpose: ReplayPurpose,
         watcher: Watcher,
@@ -178,7 +188,8 @@ impl RepositoryPoint {
         let (store, manifest) = (self.access.repository.store(), &self.chosen.backup.manifest);
         let identities = &self.access.identities;
         let snapshot = fetch_backup_into(store, manifest, identities, file, dir, &watcher).await?;
+        drop(watcher);
         let (origin, notices) = (Origin::Repository(Box::new(self.clone())), self.notices.clone());
-        Ok(LoadedPoint { snapshot, rule: DigestRule::Required, origin, notices })
+        Ok(LoadedPoint { snapshot, rule: DigestRule::Required, origin, notices }.count_keys().await)
     }
 }

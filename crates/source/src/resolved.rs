@@ -87,12 +87,12 @@ impl ResolvedPoint {
         spool_dir: &Path,
         watch: impl FnOnce(u64) -> Watcher,
     ) -> Result<LoadedPoint, HistoryError> {
-        Ok(self.fetch(spool_dir, watch).await?.count_keys().await)
+        Ok(self.fetch_uncounted(spool_dir, watch).await?.count_keys().await)
     }
 
     /// Fetches the point if necessary, with temporary files in `spool_dir`. `watch` is given the
     /// download size, or 0 if that is unknown, and returns the receiver of its progress.
-    pub async fn fetch(
+    pub async fn fetch_uncounted(
         self,
         spool_dir: &Path,
         watch: impl FnOnce(u64) -> Watcher,
@@ -100,7 +100,10 @@ impl ResolvedPoint {
         match self {
             Self::Repository(point) => {
                 let watcher = watch(point.chosen.backup.manifest.db.bytes);
-                point.with_spool_dir(spool_dir).fetch(ReplayPurpose::Snapshot, watcher).await
+                point
+                    .with_spool_dir(spool_dir)
+                    .fetch_uncounted(ReplayPurpose::Snapshot, watcher)
+                    .await
             }
             Self::Plain(plain) => {
                 let PlainSnapshot { location, identities, rule, notices } = *plain;
@@ -119,7 +122,7 @@ impl LoadedPoint {
     }
 
     /// See [`RepositoryPoint::count_keys`]. The other sources count while they are read.
-    pub async fn count_keys(mut self) -> Self {
+    pub(crate) async fn count_keys(mut self) -> Self {
         if let Origin::Repository(point) = &mut self.origin {
             point.count_keys().await;
         }

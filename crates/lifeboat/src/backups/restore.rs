@@ -84,11 +84,10 @@ fn fetch_point(point: &RepositoryPoint, interrupt: &Interrupt) -> Result<LoadedP
     let chosen = &point.chosen;
     block_on(interrupt.cut_short(async {
         let watcher = Show::reading(chosen.backup.manifest.db.bytes).watcher();
-        match point.fetch(ReplayPurpose::Database, watcher).await {
-            Ok(loaded) => Ok(loaded.count_keys().await),
-            Err(HistoryError::Fetch(error)) => Err(name_next_backup(error.into(), chosen)),
-            Err(error) => Err(error.into()),
-        }
+        point.fetch(ReplayPurpose::Database, watcher).await.map_err(|error| match error {
+            HistoryError::Fetch(error) => name_next_backup(error.into(), chosen),
+            error => error.into(),
+        })
     }))
 }
 

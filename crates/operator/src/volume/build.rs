@@ -218,7 +218,7 @@ async fn load(point: ResolvedPoint, spool: &Path, needed: u64) -> Result<LoadedP
             eprintln!("note: {left}");
         }
     });
-    Ok(point.fetch(spool, |_| watcher).await?)
+    Ok(point.fetch_uncounted(spool, |_| watcher).await?)
 }
 
 struct VolumeBuilder<'a> {

@@ -28,7 +28,7 @@ impl Prefetch {
         });
         std::thread::spawn(move || {
             // If the run has ended early, nobody needs the result.
-            let fetching = point.fetch(ReplayPurpose::Snapshot, watcher);
+            let fetching = point.fetch_uncounted(ReplayPurpose::Snapshot, watcher);
             let _ = sender.send(block_on(async { Ok(fetching.await?) }));
         });
         Self { fetched, progress, bytes }
