@@ -7,7 +7,7 @@ _list:
 check:
     ./test format lint unit docs
 
-# The quick level; or `just test system`, `release` or `all`
+# The quick level; or `just test system`, `release PART` or `only FILTER`
 test *levels:
     ./test {{levels}}
 

@@ -2,6 +2,7 @@
 # Fetches what parts of ./test, ./demo or ./bench need, and prints variables for the shell:
 #   env=$(tools/install.sh PART...) && eval "$env"
 # PART is a part of ./test (see ./test --help), or `test` for every server that a test can use.
+# `variants` is `e2e` with the servers that only ignored tests use.
 # ./demo requests `etcd`, `sshd`, `control-plane`, `console` and `compiler` separately.
 # ./bench adds `api-server` and `compiler` to `bench` when it needs them.
 #
@@ -20,12 +21,24 @@ cd "$(dirname "$0")/.."
 trap 'exit 130' INT
 
 [[ $# -gt 0 && $1 != -* ]] || { sed -n '2,/^set /s/^# \?//p' tools/install.sh >&2; exit 2; }
-parts=("${@/#exhaustive/e2e}") # both need the same servers
-[ "$*" != test ] || parts=(lint deny deploy e2e kube packages fuzz demo)
+parts=()
+for part; do
+  case $part in
+    test) parts+=(lint deny deploy e2e variants kube packages fuzz demo) ;;
+    variants) parts+=(e2e variants) ;;
+    e2e | e2e-[0-9]) parts+=(e2e); ! is_exhaustive || parts+=(variants) ;;
+    kube-demos) parts+=(etcd api-server console) ;;
+    only) parts+=(unit) ;;
+    examples) parts+=(docs) ;;
+    binary) parts+=(packages) ;;
+    fresh-bench) parts+=(fresh) ;;
+    *) parts+=("$part") ;;
+  esac
+done
 # wanted PART...: whether one of them was requested.
 wanted() { for part; do [[ " ${parts[*]} " != *" $part "* ]] || return 0; done; return 1; }
 
-known=' format lint unit features docs deny deploy e2e kube packages fuzz fresh old demo bench etcd sshd control-plane api-server console compiler '
+known=' format lint unit features docs deny deploy e2e variants kube packages fuzz fresh old demo bench etcd sshd control-plane api-server console compiler '
 for part in "${parts[@]}"; do
   [[ $known = *" $part "* ]] || { say "unknown part '$part'; the parts are:${known% }"; exit 2; }
 done
@@ -234,10 +247,6 @@ rm -rf "$cache"/unfinished.* 2>/dev/null || as_root rm -rf "$cache"/unfinished.*
 install_system_packages
 
 unavailable=()
-if wanted lint unit e2e; then
-  [ -e .git ] || die "the tests read the list of files from git, so run them in a git clone"
-  provide git git
-fi
 ! wanted lint unit features deny deploy e2e old kube packages bench || provide python3 python3
 ! wanted unit features e2e old kube demo bench etcd || provide openssl openssl
 ! wanted unit features e2e old bench || provide zstd zstd pzstd
@@ -281,8 +290,8 @@ if wanted e2e old; then
   put LIFEBOAT_ETCD_3_5_30 built etcd-3.5
   put LIFEBOAT_ETCD_3_6 built etcd-3.6
   put LIFEBOAT_FAKE_GCS below fake-gcs-server built fake-gcs-server
-  put LIFEBOAT_KINE below kine built kine
 fi
+! wanted variants || put LIFEBOAT_KINE below kine built kine
 if wanted e2e; then
   put LIFEBOAT_CHROMIUM unpacked chromium-driver chromium chromium-common fonts-dejavu-core
   put LIFEBOAT_CHROMIUM_LIBRARIES libraries_in "$LIFEBOAT_CHROMIUM"

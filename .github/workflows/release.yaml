@@ -4,6 +4,7 @@ name: release
 on:
   push:
     tags: ['v[0-9]*']
+  workflow_dispatch: # builds and tests, but publishes nothing
 
 permissions:
   contents: read
@@ -23,14 +24,54 @@ jobs:
     steps:
       - uses: actions/checkout@v4
         with: {persist-credentials: false}
-      - run: tools/version.sh "$GITHUB_REF_NAME"
+      - if: github.event_name == 'push'
+        run: tools/version.sh "$GITHUB_REF_NAME"
       - run: apt-get update && apt-get install --yes --no-install-recommends ca-certificates libc6-dev python3 rpm
       - run: tools/release.sh dist
       - uses: actions/upload-artifact@v4
         with: {name: 'built-${{ matrix.runner }}', path: dist, if-no-files-found: error}
 
+  parts:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 5
+    outputs:
+      list: ${{ steps.list.outputs.parts }}
+    steps:
+      - uses: actions/checkout@v4
+        with: {persist-credentials: false}
+      - id: list
+        shell: bash
+        run: ./test release --list | jq -Rnr '"parts=\([inputs])"' >>"$GITHUB_OUTPUT"
+
+  # The parts that use the static binary get the one that will be published.
+  test:
+    needs: [build, parts]
+    strategy:
+      fail-fast: false
+      matrix:
+        part: ${{ fromJSON(needs.parts.outputs.list) }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    container: # as in test.yaml
+      image: rust:1.95-bookworm
+      options: --privileged --cgroupns=host --init --volume /cache
+    env:
+      XDG_CACHE_HOME: /cache
+      PART: ${{ matrix.part }}
+    steps:
+      - uses: actions/checkout@v4
+        with: {persist-credentials: false}
+      - uses: actions/download-artifact@v4
+        with: {name: built-ubuntu-24.04, path: dist}
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - run: |
+          binary=dist/lifeboat-$(tools/version.sh)-linux-amd64
+          chmod +x "$binary"
+          LIFEBOAT_STATIC_BINARY=$binary ./test release "$PART"
+
   assemble:
-    needs: build
+    if: github.event_name == 'push'
+    needs: [build, test]
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     environment: release

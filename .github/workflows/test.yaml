@@ -23,11 +23,7 @@ jobs:
       - run: ./test
 
   # The test hosts need Debian 12 and control over cgroups, mounts and network namespaces.
-  debian:
-    strategy:
-      fail-fast: false
-      matrix:
-        level: ${{ fromJSON(github.event_name == 'workflow_dispatch' && '["system", "release"]' || '["system"]') }}
+  system:
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     container:
@@ -36,8 +32,7 @@ jobs:
       options: --privileged --cgroupns=host --init --volume /cache
     env:
       XDG_CACHE_HOME: /cache
-      LEVEL: ${{ matrix.level }}
     steps:
       - uses: actions/checkout@v4
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - run: ./test "$LEVEL"
+      - run: ./test system

@@ -1,11 +1,20 @@
 # shellcheck shell=bash
 # Runs the parts of ./test and summarises them. A part is a function `part_NAME`, which runs in a
 # subshell with the environment that tools/install.sh prints for it, and records its results with
-# `check` or `nextest`. ./test defines `cargo_for_tests`.
+# `check` or `nextest`. ./test defines `cargo_nextest`.
 
 scratch=$(mktemp -d)
 background='' # the process ID of the part in the background
 touch "$scratch"/{results,failures,times}
+
+# Prints the CPU seconds that this machine has used. `times` would miss the test hosts.
+cpu_seconds() { awk -v hz="$(getconf CLK_TCK)" 'NR == 1 { print int(($2 + $3 + $4 + $7 + $8) / hz) }' /proc/stat; }
+
+describe_commit() {
+  git rev-parse --quiet --verify --short=12 HEAD || echo none
+  [ -z "$(git status --porcelain)" ] || echo 'with uncommitted changes'
+}
+cpu_at_start=$(cpu_seconds) commit=$(describe_commit)
 
 # descendants PID
 descendants() {
@@ -25,6 +34,7 @@ clean_up() {
     timeout 60 tail --pid="$process" --sleep-interval=0.1 --follow /dev/null || true
   done
   rm -rf "$scratch"
+  leave_build_directory
 }
 trap clean_up EXIT
 
@@ -51,7 +61,7 @@ quietly() {
 # nextest NAME ARGUMENT...: runs the selected Rust tests, and counts each.
 nextest() {
   local log=$scratch/$1.log code=0 passed failed
-  cargo_for_tests nextest run --workspace --locked --color never "${@:2}" 2>&1 | tee "$log" || code=$?
+  cargo_nextest run --color never "${@:2}" 2>&1 | tee "$log" || code=$?
   sed -n '/^ *Summary /,$p' "$log" | awk '/ panicked at / { left = 12 } /^ +[A-Z-]+ \[/ || left-- > 0' |
     cut -c-300 >>"$scratch/failures"
   sed -nE 's/^ *PASS \[ *([0-9]+)\.[0-9]+s\] \([^)]*\)/\1 s/p' "$log" >>"$scratch/times"
@@ -62,21 +72,26 @@ nextest() {
   record "$1" "${passed:-0}" "${failed:-0}"
 }
 
-# enter_part NAME: call this in a subshell.
-enter_part() {
+# load_environment PART
+load_environment() {
   local environment
-  started=$SECONDS
   environment=$(tools/install.sh "$1")
   eval "$environment"
-  "part_$1"
+}
+
+# enter_part NAME: call this in a subshell. A number at the end of the name becomes an argument.
+enter_part() {
+  started=$SECONDS
+  load_environment "$1"
+  if [[ $1 = *-[0-9] ]]; then "part_${1%-*}" "${1##*-}"; else "part_$1"; fi
 }
 
 # run_part NAME
 run_part() {
   printf '\n=== %s\n' "$1"
   (
-    # The part in the background has deadlines, so it gets the processor first.
-    [ -z "$background" ] || renice -n 19 "$BASHPID" >/dev/null
+    # The part in the background has deadlines, so it gets the processor before those without.
+    [[ -z $background || $1 = features ]] || renice -n 19 "$BASHPID" >/dev/null
     enter_part "$1"
   )
 }
@@ -98,12 +113,17 @@ finish_background() {
   [ "$code" = 0 ] || record "$background_part" 0 1
 }
 
-# Prints the summary, and fails if any check did. Failures are repeated, since often only the end of
-# a long log is kept.
+# summarise REQUEST: fails if any check did. Failures are repeated, since often only the end of a
+# long log is kept.
 summarise() {
   [ ! -s "$scratch/times" ] || printf '\n=== slowest tests\n%s\n' "$(sort -rn "$scratch/times" | sed -n 1,10p)"
   [ ! -s "$scratch/failures" ] || printf '\n=== failures\n%s\n' "$(head -n 100 "$scratch/failures")"
-  printf '\n=== summary, after %d:%02d minutes\n' $((SECONDS / 60)) $((SECONDS % 60))
-  awk '{ print; passed += $2; failed += $4 }
-    END { printf "%d passed, %d failed\n", passed, failed; exit (failed > 0) }' "$scratch/results"
+  printf '\n=== summary, after %d:%02d minutes and %d CPU seconds\n' \
+    $((SECONDS / 60)) $((SECONDS % 60)) $(($(cpu_seconds) - cpu_at_start))
+  [ "$commit" = "$(describe_commit)" ] || commit+=', changed during the run'
+  awk -v run="./test $1 at commit ${commit//$'\n'/ }" '{ print; passed += $2; failed += $4 }
+    END {
+      printf "%s: %s\n%d passed, %d failed\n", run, failed ? "FAILED" : "passed", passed, failed
+      exit (failed > 0)
+    }' "$scratch/results"
 }

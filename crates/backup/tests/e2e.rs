@@ -2,8 +2,6 @@
 //!
 //! Needs the servers that `tools/install.sh test` brings; `./test e2e` runs all of it.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use advice::{Explain, FailureKind};
 use backup::{
     BackupError, BackupReport, Event, HashKvPolicy, Job, Options, Source, Target, Watcher, fetch,

@@ -1,7 +1,5 @@
 //! Objects stored, read back and damaged, in a folder.
 
-#![allow(clippy::unwrap_used, reason = "a test may panic")]
-
 use codec::{
     CodecError, Encoding, ExpectedObject, FRAME_BYTES, Identities, ObjectEnd, ObjectEnds,
     Recipients,
@@ -154,7 +152,8 @@ async fn progress_counts_the_content_to_its_end() {
 
 /// Goal: with the stock commands alone, any object becomes its content again. Method: they do it.
 #[tokio::test]
-async fn age_and_zstd_turn_an_object_into_its_content() {
+#[cfg_attr(not(feature = "e2e"), ignore = "needs age: ./test system")]
+async fn e2e_age_and_zstd_turn_an_object_into_its_content() {
     let folder = Folder::new();
     let content = data(FRAME_BYTES + 1000);
     folder.put("db.zst.age", &content, &encoding(true)).await;

@@ -1,7 +1,5 @@
 //! The whole daemon with a real etcd: a backup in two repositories, one of which fails at first; new settings; the end.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use daemon::{DaemonSignal, Signals};
 use jiff::{SignedDuration, Timestamp, tz::TimeZone};
 use repository::Repository;

@@ -1,7 +1,5 @@
 //! Settings that are read again beside a schedule. Time is tokio's, paused: hours take milliseconds.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use daemon::{
     board::StatusBoard,
     hooks::Hooks,

@@ -1,7 +1,5 @@
 //! Members that were killed under load: what a restart of the same etcd had, saved without it.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use advice::Explain;
 use data_dir::{
     BaseOrigin, OfflineError, SavedOffline, StoppedMember, UseLog, glance, save_offline,

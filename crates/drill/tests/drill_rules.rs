@@ -2,7 +2,6 @@
 //!
 //! A script stands in for etcd. It reports a version and then fails to start, so a drill that has
 //! found nothing wrong ends with `etcd_failed` at `start_etcd`.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use advice::FailureKind;
 use codec::{Encoding, Identities};

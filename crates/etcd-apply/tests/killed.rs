@@ -1,8 +1,6 @@
 //! Databases of servers that were killed under load, with the entries of their logs applied, against
 //! what the same servers said after a restart.
 
-#![allow(clippy::unwrap_used, reason = "a test may panic")]
-
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;

@@ -1,5 +1,4 @@
 //! Paged reads and transactions against real servers.
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use etcd_live::{
     ConnectOptions, Connection, Connector, KeyPages, KeyRange, LiveError, LiveKey, Refusal,

@@ -1,7 +1,5 @@
 //! Logs that were cut, flipped, or put together wrongly.
 
-#![allow(clippy::unwrap_used, reason = "a test may panic")]
-
 use etcd_raftfiles::raftpb::{ConfState, Entry, HardState, Metadata, WalSnapshot};
 use etcd_raftfiles::wal::{
     Defect, Encoder, EndKind, Located, Records, Segment, SegmentName, Wal, WalError, WalParts,

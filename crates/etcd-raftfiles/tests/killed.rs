@@ -1,10 +1,6 @@
 //! The logs of servers that were killed under load, against what was recorded about them.
 
-#![allow(clippy::unwrap_used, reason = "a test may panic")]
-
-mod common;
-
-use common::{Killed, VERSIONS, json, number};
+use crate::common::{Killed, VERSIONS, json, number};
 use etcd_raftfiles::snap::{self, SnapName};
 use etcd_raftfiles::wal::{EndKind, Wal};
 

@@ -1,10 +1,6 @@
 //! What we write for a restore, against what etcd's own tools wrote.
 
-#![allow(clippy::unwrap_used, reason = "a test may panic")]
-
-mod common;
-
-use common::{VERSIONS, fixture, hex, json, number};
+use crate::common::{VERSIONS, fixture, hex, json, number};
 use etcd_raftfiles::restore::{RestoredCluster, Target, founding_member};
 use etcd_raftfiles::snap;
 use etcd_raftfiles::wal::{End, EndKind, Records, Segment, Wal};

@@ -1,7 +1,5 @@
 //! The test vectors of etcd's hashes, each number as printed by real etcd 3.4, 3.5 and 3.6.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use etcd_schema::{
     HashKv, HashKvError, ReadError, Record, RecordRevision, StatusHash,
     compaction::{TombstoneAtRevision, dropped_by_compaction},

@@ -1,5 +1,4 @@
 //! A capture whose bucket is emptied, replaced or locked, or that has to wait.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use codec::{Encoding, Identities};
 use etcd_live::{ConnectOptions, Connector};

@@ -1,13 +1,8 @@
 //! History that is made of the recorded watches of real servers: replayed, proved, damaged and pruned.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-#[path = "offline/alarms.rs"]
 mod alarms;
-#[path = "offline/expiry.rs"]
 mod expiry;
-#[path = "offline/keyless.rs"]
 mod keyless;
-#[path = "offline/upkeep.rs"]
 mod upkeep;
 
 use backup::Watcher;

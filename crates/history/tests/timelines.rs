@@ -1,8 +1,6 @@
 //! Which timeline and which base a point gets. Only names, indexes and manifests matter for that,
 //! so these repositories have no contents.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-#[path = "timelines/long.rs"]
 mod long;
 
 use codec::{Encoding, Identities};

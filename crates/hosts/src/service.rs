@@ -484,7 +484,8 @@ cd "$(dirname "$0")/.." || exit
     }
 
     #[test]
-    fn a_server_that_knows_only_who_is_named_to_it_is_ready() {
+    #[cfg_attr(not(feature = "e2e"), ignore = "needs wget: ./test system")]
+    fn e2e_a_server_that_knows_only_who_is_named_to_it_is_ready() {
         use std::io::{Read as _, Write as _};
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let url = format!("http://{}/readyz", listener.local_addr().unwrap());

@@ -1,8 +1,6 @@
 //! The rules of `docs/restore/kubectl.md`, on snapshots of real API servers. The API is served by
 //! the test process.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use base64::{Engine, prelude::BASE64_STANDARD};
 use etcd_schema::{KeyValue, RecordRevision, bucket};
 use inspect::View;

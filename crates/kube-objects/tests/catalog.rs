@@ -1,7 +1,5 @@
 //! The catalog against the keys of real clusters, and label selectors.
 
-#![expect(clippy::unwrap_used, reason = "tests")]
-
 use std::fs;
 
 use kube_objects::{Catalog, LabelSelector, LookupError, find_clusters, find_prefixes};

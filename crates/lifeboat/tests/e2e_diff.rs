@@ -1,7 +1,5 @@
 //! `lifeboat diff` and the summary in restore plans, with a real etcd.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use kube_encryption::Keyring;
 use serde_json::{Value, json};
 use std::{

@@ -1,8 +1,6 @@
 //! `export --format` and `--bump-revision`: each layout, and what etcd's own tools make of it.
 //! No distribution runs here; the expectations come from their sources (docs/restore/export.md).
 
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use age::secrecy::ExposeSecret;
 use std::{
     fs,

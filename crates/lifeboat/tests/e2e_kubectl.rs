@@ -1,7 +1,5 @@
 //! The real kubectl and Helm against the read-only API.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use serde_json::{Value, json};
 use std::{
     collections::BTreeSet,

@@ -1,7 +1,5 @@
 //! Runs the procedures that `recover plan` prints for Kubernetes distributions.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use serde_json::Value;
 use std::{path::Path, process::Command};
 use testbed::{

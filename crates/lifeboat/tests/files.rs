@@ -1,7 +1,5 @@
 //! The commands that need no server, on the files that real servers wrote, and on damaged ones.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Command;
@@ -180,7 +178,8 @@ fn files_that_are_not_there_or_not_ours_to_read_are_told() {
 /// Goal: what the user may not read or write is told as that. Method: in a user namespace without
 /// users even root has no more rights than the owner of a file.
 #[test]
-fn missing_permissions_are_told_and_nothing_is_left() {
+#[cfg_attr(not(feature = "e2e"), ignore = "needs user namespaces: ./test system")]
+fn e2e_missing_permissions_are_told_and_nothing_is_left() {
     let folder = tempfile::tempdir().unwrap();
     let secret = folder.path().join("secret.db");
     std::fs::copy(fixture("3.5.30/final.db"), &secret).unwrap();

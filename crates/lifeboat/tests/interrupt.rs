@@ -1,7 +1,5 @@
 //! Ctrl-C and SIGTERM end a save at every stage, also before the first answer of a member.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use std::{
     net::TcpListener,
     process::{Command, Stdio},

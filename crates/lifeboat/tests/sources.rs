@@ -1,7 +1,5 @@
 //! Command × source × point, on the fixtures: every command resolves a point to the same data.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use std::{fs, path::Path};
 use tempfile::TempDir;
 use testbed::{

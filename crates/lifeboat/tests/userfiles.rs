@@ -4,8 +4,6 @@
 //! Every kind of secret is given where it belongs, and where another file does, after each thing that happens to files in
 //! clipboards, variables, templates and editors.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use std::collections::HashSet;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -153,7 +151,8 @@ fn what_happened_to_a_key_is_said() {
 }
 
 #[test]
-fn an_identity_is_never_shown_whatever_happened_to_it() {
+#[cfg_attr(not(feature = "e2e"), ignore = "needs age: ./test system")]
+fn e2e_an_identity_is_never_shown_whatever_happened_to_it() {
     let folder = Folder::new();
     let identity = folder.path("identity").display().to_string();
     Run::of(Command::new("age-keygen").args(["-o", &identity])).ok();
@@ -272,7 +271,8 @@ fn settings_are_read_as_people_save_them() {
 }
 
 #[test]
-fn certificates_that_etcdctl_takes_are_taken() {
+#[cfg_attr(not(feature = "e2e"), ignore = "needs etcd: ./test system")]
+fn e2e_certificates_that_etcdctl_takes_are_taken() {
     let cluster = Cluster::builder(Etcd::V3_7).security(Security::Tls).members(1).start();
     let certificates = cluster.certificates();
     let (ca, (client, key), (server, _)) =

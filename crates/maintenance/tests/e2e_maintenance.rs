@@ -1,5 +1,4 @@
 //! The maintenance sequence against real servers.
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use etcd_live::{ConnectOptions, Connection, Connector, Transaction};
 use maintenance::{

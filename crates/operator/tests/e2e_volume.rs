@@ -1,7 +1,5 @@
 //! Volumes restored and taken back, with real backups and a real etcd that starts on the result.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use backup::{Job, Options, Source, Watcher};
 use codec::Encoding;
 use codec::Identities;

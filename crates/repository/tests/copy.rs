@@ -1,15 +1,11 @@
 //! Copying between two repositories: as stored, encrypted anew, and cut at every operation.
 
-#![allow(clippy::unwrap_used, reason = "a test may panic")]
-
-#[path = "copy/history.rs"]
 mod history;
-mod listing_common;
 
+use crate::listing_common::{Place, days_ago, now, place};
 use codec::{Encoding, Identities, Recipients};
 use futures::future::BoxFuture;
 use jiff::Timestamp;
-use listing_common::{Place, days_ago, now, place};
 use repository::{
     BackupId, Manifest, Repository,
     checks::DamageNote,
@@ -106,7 +102,7 @@ async fn real(place: &Place, started: Timestamp, recipients: &Recipients) -> Bac
         object: object(db),
         compression: Compression::of(&encoding),
         encryption: Encryption::of(&encoding),
-        ..listing_common::manifest(&place.cluster, id, b"")
+        ..crate::listing_common::manifest(&place.cluster, id, b"")
     };
     place.put(id, "manifest.json", &serde_json::to_vec(&manifest).unwrap());
     id

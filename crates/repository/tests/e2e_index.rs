@@ -1,11 +1,7 @@
 //! The index of manifests in a real bucket: it saves requests, and never changes what is listed.
 
-#![allow(clippy::unwrap_used, reason = "a test may panic")]
-
-mod listing_common;
-
+use crate::listing_common::{days_ago, manifest, now, policy};
 use futures::stream::{self, StreamExt};
-use listing_common::{days_ago, manifest, now, policy};
 use repository::{
     BackupId, ClusterName, Repository,
     layout::object_path,

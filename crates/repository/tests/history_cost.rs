@@ -1,10 +1,6 @@
 //! The requests that the upkeep of history makes, with an injected time.
 
-#![allow(clippy::unwrap_used, reason = "a test may panic")]
-
-mod listing_common;
-#[path = "lease/memory.rs"]
-mod memory;
+use crate::lease::memory;
 
 use codec::Encoding;
 use jiff::{SignedDuration, Timestamp};
@@ -30,7 +26,7 @@ use units::Revision;
 
 /// A segment is stored every ten seconds.
 fn at(segment: i64) -> Timestamp {
-    listing_common::days_ago(30) + SignedDuration::from_secs(10 * segment)
+    crate::listing_common::days_ago(30) + SignedDuration::from_secs(10 * segment)
 }
 
 /// A cluster that writes a revision per segment, and is idle in every other 1,500 segments.
@@ -98,7 +94,7 @@ impl Bucket {
 
     async fn back_up(&self, segment: i64) {
         let id = BackupId::new(revision_at(segment).0.cast_unsigned(), at(segment));
-        let mut manifest = listing_common::manifest(&self.cluster, id, b"db");
+        let mut manifest = crate::listing_common::manifest(&self.cluster, id, b"db");
         (manifest.etcd.revision, manifest.etcd.cluster_id) =
             (revision_at(segment), Some("c".into()));
         let json = serde_json::to_vec(&manifest).unwrap();

@@ -1,11 +1,7 @@
 //! What a listing says of a repository, and which backup is found in it.
 
-#![allow(clippy::unwrap_used, reason = "a test may panic")]
-
-mod listing_common;
-
+use crate::listing_common::{Place, at, days_ago, manifest, now, place};
 use jiff::{SignedDuration, Timestamp};
-use listing_common::{Place, at, days_ago, manifest, now, place};
 use repository::{
     BackupId,
     checks::{CheckRecord, CheckShare, DamageNote},

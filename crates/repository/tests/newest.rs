@@ -1,11 +1,7 @@
 //! Which backup is the newest where time and revision disagree, and what a policy keeps meanwhile.
 
-#![allow(clippy::unwrap_used, reason = "a test may panic")]
-
-mod listing_common;
-
+use crate::listing_common::{Place, at, days_ago, now, place, policy};
 use jiff::Timestamp;
-use listing_common::{Place, at, days_ago, now, place, policy};
 use repository::{
     BackupId, Manifest,
     copy::{CopyOptions, CopyStorage, copy},
@@ -175,7 +171,7 @@ async fn somebody_can_say_that_a_cluster_began_anew() {
     assert_eq!(after_prune(&place, json!({ "keep-last": 1 })).await, [second]);
     assert!(list(&place).await.get(old).is_none());
 
-    let other = listing_common::place().await;
+    let other = crate::listing_common::place().await;
     live(&other, "c", 700, days_ago(3));
     let options = CopyOptions {
         storage: CopyStorage::AsIs,
@@ -293,7 +289,8 @@ async fn a_revision_tells_how_new_a_backup_is_whose_clock_was_wrong() {
 fn a_manifest_without_doubt_and_one_of_a_later_version_are_read() {
     let cluster = "prod".parse().unwrap();
     let id = BackupId::new(7, now());
-    let mut json = serde_json::to_value(listing_common::manifest(&cluster, id, b"")).unwrap();
+    let mut json =
+        serde_json::to_value(crate::listing_common::manifest(&cluster, id, b"")).unwrap();
     assert!(json["etcd"].get("doubt").is_none());
     for (said, read) in [("behind", SourceDoubt::Behind), ("asleep", SourceDoubt::Unknown)] {
         json["etcd"]["doubt"] = said.into();

@@ -1,14 +1,10 @@
 //! Pruning for real, in a folder: what goes, what stays, and what a cut leaves behind.
 
-#![allow(clippy::unwrap_used, reason = "a test may panic")]
-
-mod listing_common;
-
+use crate::listing_common::{Place, days_ago, now, place, policy};
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use jiff::{SignedDuration, Timestamp};
-use listing_common::{Place, days_ago, now, place, policy};
 use repository::{
     BackupId, Repository,
     checks::DamageNote,
@@ -148,7 +144,7 @@ async fn remains_of_broken_backups_go_after_the_grace_period_and_their_doors_sta
     assert!(plan.is_empty());
 
     // The writer that slept can commit no more; after thirty days the last of it goes.
-    let manifest = listing_common::manifest(&place.cluster, old, b"half");
+    let manifest = crate::listing_common::manifest(&place.cluster, old, b"half");
     let json = serde_json::to_vec(&manifest).unwrap();
     let late = place.store.create(&(place.folder(old) + "manifest.json"), json.into()).await;
     assert!(late.unwrap_err().is_exists());
@@ -177,7 +173,7 @@ async fn the_run_of_whoever_holds_the_lease_stays_however_old_its_name() {
     let plan = plan(&place, &last(1)).await;
     assert_eq!(plan.orphans[0].fate, OrphanFate::Running);
     assert!(plan.execute(&place.repository).await.unwrap().removed.is_empty());
-    let mut manifest = listing_common::manifest(&place.cluster, id, b"half");
+    let mut manifest = crate::listing_common::manifest(&place.cluster, id, b"half");
     manifest.fence = lease.fence();
     lease.commit(&manifest).await.unwrap();
     assert_eq!(list(&place).await.get(id).unwrap().state, State::Whole);
@@ -191,7 +187,7 @@ async fn an_orphan_that_is_committed_after_the_plan_is_a_backup() {
     place.put(late, "db.zst", b"half");
     let plan = plan(&place, &Policy::default()).await;
     assert_eq!(plan.orphans[0].fate, OrphanFate::Remove);
-    let manifest = listing_common::manifest(&place.cluster, late, b"half");
+    let manifest = crate::listing_common::manifest(&place.cluster, late, b"half");
     place.put(late, "manifest.json", &serde_json::to_vec(&manifest).unwrap());
     assert!(plan.execute(&place.repository).await.unwrap().removed.is_empty());
     assert_eq!(list(&place).await.get(late).unwrap().state, State::Whole);

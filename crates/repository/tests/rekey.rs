@@ -1,7 +1,5 @@
 //! Backups encrypted to other keys, in a folder.
 
-#![allow(clippy::unwrap_used, reason = "a test may panic")]
-
 use codec::{
     CodecError, ContentDigest, Encoding, ExpectedObject, Identities, ObjectEnds, Recipients,
 };

@@ -1,7 +1,5 @@
 //! Three-member restores, against those that the tools of four etcd versions made of the same files.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use bolt::{Check, Db, Mapped, Meta, Pgid};
 use etcd_raftfiles::raftpb::Metadata;
 use etcd_raftfiles::wal::{Segment, Wal};

@@ -1,7 +1,5 @@
 //! Config files with many clusters: `defaults` and YAML anchors.
 
-#![allow(clippy::unwrap_used, reason = "a test may panic")]
-
 use settings::Settings;
 use std::fmt::Write as _;
 

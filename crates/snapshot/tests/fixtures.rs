@@ -1,7 +1,5 @@
 //! Files of real etcds, whole and damaged, against what etcd's own tools say of them.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use serde_json::Value;
 use snapshot::{DigestRule, Finding, Snapshot, SnapshotError, Status, Verified};
 use std::{

@@ -1,5 +1,4 @@
 //! The rules of a restore: the manifest check, notices, the etcd version, members and the bump.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use backup::Watcher;
 use codec::{Encoding, Identities};

@@ -1,5 +1,4 @@
 //! The rules of `docs/reference/sources-and-points.md` for each kind of source, on fixtures.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use backup::{Options, Watcher, fetch::From as Location};
 use codec::{Encoding, Identities};

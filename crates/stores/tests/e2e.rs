@@ -1,9 +1,8 @@
 //! Buckets on real S3 servers: SeaweedFS, which can do all that is asked for, and rclone, which cannot.
 
-mod common;
 mod providers;
 
-use common::{conforms, content, one_creator_wins, paths, read_all, write_all};
+use crate::common::{conforms, content, one_creator_wins, paths, read_all, write_all};
 use std::error::Error;
 use stores::{CredentialFiles, Credentials, Secret, Store, StoreError, StoreOptions};
 use testbed::{Identity, Rclone, S3};

@@ -1,8 +1,6 @@
 //! The store in a folder: what every store does, and what happens to a folder besides.
 
-mod common;
-
-use common::{conforms, content, one_creator_wins, paths, write_all};
+use crate::common::{conforms, content, one_creator_wins, paths, write_all};
 use std::{
     fs,
     io::{BufRead, BufReader},
@@ -81,7 +79,8 @@ async fn only_the_owner_can_read_what_is_created() {
 
 /// Goal: a command that an administrator runs as root takes nothing from the service whose repository it is.
 #[tokio::test]
-async fn what_root_creates_belongs_to_whom_the_folder_belongs() {
+#[cfg_attr(not(feature = "e2e"), ignore = "needs root: ./test system")]
+async fn e2e_what_root_creates_belongs_to_whom_the_folder_belongs() {
     assert!(
         rustix::process::geteuid().is_root(),
         "changing an owner needs root: run ./test system"
@@ -165,7 +164,7 @@ async fn a_write_that_fails_leaves_nothing() {
     let status = Command::new("sh")
         .arg("-c")
         .arg(
-            "trap '' XFSZ; ulimit -f 64; exec \"$0\" --exact --ignored writes_until_told_or_killed",
+            "trap '' XFSZ; ulimit -f 64; exec \"$0\" --exact --ignored folder::writes_until_told_or_killed",
         )
         .arg(std::env::current_exe().unwrap())
         .env("STORE_TEST_ROOT", folder.path().join("root"))
@@ -189,7 +188,7 @@ async fn what_a_killed_writer_left_is_removed_by_the_next_and_not_what_a_living_
         entries.map(|entry| entry.unwrap().path()).collect::<Vec<_>>()
     };
     let mut child = Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", "--ignored", "--nocapture", "writes_until_told_or_killed"])
+        .args(["--exact", "--ignored", "--nocapture", "folder::writes_until_told_or_killed"])
         .env("STORE_TEST_ROOT", folder.path())
         .stdout(Stdio::piped())
         .spawn()

@@ -5,6 +5,7 @@ use std::io::Write;
 use std::process::{Command, Stdio};
 use std::time::Instant;
 
+use etcd_rpc::{DeleteRangeRequest, Operation, PutRequest, RequestOp, TxnRequest};
 use serde::Deserialize;
 
 use crate::command::Run;
@@ -15,7 +16,7 @@ use crate::wait::{PATIENCE, pause};
 const TXN_OPERATIONS: usize = 100;
 
 /// Errors of members that wait for a processor, for the disk, or for a leader. They pass by themselves.
-const PASSING_ERRORS: [&str; 6] = [
+pub(crate) const PASSING_ERRORS: [&str; 6] = [
     "etcdserver: request timed out",
     "etcdserver: leader changed",
     "etcdserver: no leader",
@@ -64,7 +65,7 @@ impl Client {
     /// Puts one key.
     #[track_caller]
     pub fn put(&self, key: &str, value: &str) {
-        self.etcdctl(["put", key, value]);
+        self.write(&[put_request(key, value)]);
     }
 
     /// Carries out operations in etcdctl's own words (`put k v`, `del k`), as few transactions as
@@ -82,28 +83,32 @@ impl Client {
     /// compaction in the middle. Returns the revision at the end.
     #[track_caller]
     pub fn write_sample(&self) -> i64 {
-        let puts = |generation: usize| -> Vec<String> {
+        let key = |n: usize| format!("sample/{n:04}");
+        let puts = |generation: usize| {
             let value = "v".repeat(generation * 37 % 900);
-            (0..500).map(|n| format!("put sample/{n:04} {generation}-{n}-{value}")).collect()
+            let put = move |n| put_request(&key(n), &format!("{generation}-{n}-{value}"));
+            (0..500).map(put).map(Operation::Put)
         };
-        self.transact(&puts(1));
-        self.transact(&(0..100).map(|n| format!("del sample/{n:04}")).collect::<Vec<_>>());
-        self.transact(&puts(2));
+        let delete = |n| DeleteRangeRequest { key: key(n).into(), range_end: Vec::new() };
+        let deletes = (0..100).map(delete).map(Operation::DeleteRange);
+        self.write(&in_transactions(puts(1).chain(deletes).chain(puts(2))));
         self.etcdctl(["compaction", &self.revision().to_string()]);
-        self.transact(&puts(3));
-        self.etcdctl(["del", "sample/01", "--prefix"]);
-        for n in 0..8 {
-            self.put(&format!("single/{n}"), &format!("value {n}"));
-        }
-        self.put("empty", "");
-        self.put("large", &"0123456789abcdef".repeat(6_000));
-        self.put("key with spaces / and \u{fc}\u{f1}\u{ee}code", "\u{2603}");
-        let lease = self.grant_lease(86_400);
+        self.write(&in_transactions(puts(3)));
+        self.write(&[DeleteRangeRequest {
+            key: "sample/01".into(),
+            range_end: "sample/02".into(),
+        }]);
+        let singles = (0..8).map(|n| put_request(&format!("single/{n}"), &format!("value {n}")));
+        self.write(&Vec::from_iter(singles.chain([
+            put_request("empty", ""),
+            put_request("large", &"0123456789abcdef".repeat(6_000)),
+            put_request("key with spaces / and \u{fc}\u{f1}\u{ee}code", "\u{2603}"),
+        ])));
+        let lease = i64::from_str_radix(&self.grant_lease(86_400), 16).expect("a lease ID");
         self.grant_lease(3_600);
         // After the leases, which have no revision: who has this one has those too.
-        let with_lease = format!("--lease={lease}");
-        self.etcdctl(["put", &with_lease, "leased/1", "one"]);
-        self.etcdctl(["put", &with_lease, "leased/2", "two"]);
+        let leased = [put_request("leased/1", "one"), put_request("leased/2", "two")];
+        self.write(&leased.map(|put| PutRequest { lease, ..put }));
         self.revision()
     }
 
@@ -180,6 +185,16 @@ impl Client {
             .args(["--dial-timeout=5s", "--command-timeout=20s"]);
         command
     }
+}
+
+fn put_request(key: &str, value: &str) -> PutRequest {
+    PutRequest { key: key.into(), value: value.into(), lease: 0 }
+}
+
+fn in_transactions(operations: impl Iterator<Item = Operation>) -> Vec<TxnRequest> {
+    let operations: Vec<_> = operations.map(|it| RequestOp { request: Some(it) }).collect();
+    let chunks = operations.chunks(TXN_OPERATIONS);
+    chunks.map(|chunk| TxnRequest { compare: Vec::new(), success: chunk.to_vec() }).collect()
 }
 
 /// Repeats a request while it fails with one of [`PASSING_ERRORS`] or of `more`, and panics if it fails otherwise. A repeated

@@ -124,8 +124,8 @@ impl Etcd {
 pub fn from_environment(variable: &str) -> PathBuf {
     std::env::var_os(variable).map(PathBuf::from).unwrap_or_else(|| {
         panic!(
-            "{variable} is not set: run `./test`, or get the servers for cargo with \
-             `eval \"$(tools/install.sh e2e)\"`"
+            "{variable} is not set: use `./test only FILTER`, or get the servers for cargo with \
+             `eval \"$(tools/install.sh test)\"`"
         )
     })
 }

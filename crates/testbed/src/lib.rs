@@ -1,7 +1,7 @@
 //! Real etcd clusters, the fixtures, and the tool under test: what every end-to-end test stands on.
 //!
 //! * [`Cluster`]: N members on loopback ports of their own, with or without TLS, started, killed and
-//!   started again, written to and read with the real `etcdctl` of their version.
+//!   started again, written to, and read with the real `etcdctl` of their version.
 //! * [`Hosts`]: Debian hosts with systemd and sshd, in network namespaces of their own; [`EtcdOnHosts`]: a
 //!   cluster that runs on them as units.
 //! * [`Etcd`]: which binaries those are. `tools/install.sh` says where they lie; a missing one is a
@@ -53,6 +53,7 @@ mod tls;
 mod wait;
 mod watchdog;
 mod workload;
+mod writer;
 
 pub use client::{Client, HashKv, KeyValue};
 pub use cluster::{Cluster, ClusterBuilder, Member, Security};

@@ -169,7 +169,7 @@ fn what_a_killed_run_left_is_swept_by_the_next() {
     let [first, second] = ["first", "second"].map(|run| format!("{run}-of-{}", std::process::id()));
     let left_in = |folder: &Path, mark: &str| folder.join("h1/root").join("var").join(mark);
     let mut child = Command::new(std::env::current_exe().unwrap());
-    child.args(["--exact", "what_a_killed_run_left_is_swept_by_the_next", "--nocapture"]);
+    child.args(["--exact", std::thread::current().name().unwrap(), "--nocapture"]);
     child.env(CHILD, &first).stdout(std::process::Stdio::piped());
     let mut child = child.spawn().unwrap();
     let mut lines = std::io::BufRead::lines(std::io::BufReader::new(child.stdout.take().unwrap()));

@@ -1,7 +1,5 @@
 //! Checks the dependencies between crates against the layers in ARCHITECTURE.md.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use serde_json::Value;
 use std::{collections::BTreeMap, process::Command};
 use testbed::Run;

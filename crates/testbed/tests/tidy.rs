@@ -98,6 +98,39 @@ fn every_crate_takes_the_lints_of_the_workspace() {
     nothing_to_say(&complaints);
 }
 
+/// Cargo builds only `tests/main.rs`, so a file that it does not declare would never run.
+#[test]
+fn integration_tests_are_modules_of_one_binary() {
+    let mut complaints = Vec::new();
+    for file in files().iter().filter(|file| file.ends_with(".rs")) {
+        let parts: Vec<&str> = file.trim_end_matches(".rs").split('/').collect();
+        let ["crates", name, "tests", module, ..] = parts[..] else { continue };
+        let (parent, line) = match module {
+            "main" => ("Cargo.toml", format!("name = \"{name}-tests\"")),
+            _ => ("tests/main.rs", format!("mod {module};")),
+        };
+        let text = std::fs::read_to_string(root().join("crates").join(name).join(parent));
+        if !text.is_ok_and(|text| text.lines().any(|it| it == line)) {
+            complaints.push(format!("{file}: add `{line}` to {parent}"));
+        }
+    }
+    nothing_to_say(&complaints);
+}
+
+/// Otherwise, `./test only -p CRATE` would compile the dependencies a second time.
+#[test]
+fn lifeboat_tests_request_every_feature_of_the_workspace() {
+    let [all, own] = ["--workspace", "--package=lifeboat"].map(|selection| {
+        let mut tree = Command::new("cargo");
+        tree.args(["tree", selection, "--frozen", "--all-features", "--color=never"]);
+        let listed = testbed::Run::of(tree.args(["--prefix=none", "--format={p} {f}"])).ok().stdout;
+        let lines = listed.lines().filter(|line| !line.is_empty());
+        lines.map(|line| line.replace(" (*)", "")).collect::<HashSet<_>>()
+    });
+    let complain = |line| format!("crates/lifeboat/Cargo.toml: its tests must request {line}");
+    nothing_to_say(&all.difference(&own).map(complain).collect::<Vec<_>>());
+}
+
 #[test]
 fn links_in_the_documentation_lead_somewhere() {
     let mut complaints = Vec::new();

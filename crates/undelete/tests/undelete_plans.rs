@@ -1,7 +1,5 @@
 //! Plans and manifests for constructed backups and cluster states.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use std::{fs, os::unix::fs::PermissionsExt};
 
 use inspect::Selection;

@@ -99,7 +99,8 @@ fn a_window_of_zstd_that_takes_too_much_memory_is_told() {
 
 /// The compressor of etcd-backup-restore is Go's `compress/lzw`.
 #[test]
-fn what_go_compresses_by_lzw_is_unwrapped() {
+#[cfg_attr(not(feature = "e2e"), ignore = "needs Go: ./test system")]
+fn e2e_what_go_compresses_by_lzw_is_unwrapped() {
     let program = r#"package main
 import ("compress/lzw"; "io"; "os")
 func main() { w := lzw.NewWriter(os.Stdout, lzw.LSB, 8); io.Copy(w, os.Stdin); w.Close() }"#;

@@ -6,8 +6,8 @@ use std::ops::ControlFlow;
 use bolt::{BuildError, Builder, Db, Options, Patch, Txid};
 use proptest::prelude::*;
 
-use crate::building::{Entry, Model, bucket, build, build_model, file, options};
-use crate::dump::{self, Dump};
+use crate::bolt::building::{Entry, Model, bucket, build, build_model, file, options};
+use crate::bolt::dump::{self, Dump};
 
 /// What becomes of a bucket.
 #[derive(Clone, Debug)]

@@ -8,7 +8,7 @@ use bolt::{
 };
 use proptest::prelude::*;
 
-use crate::dump::{self, Dump};
+use crate::bolt::dump::{self, Dump};
 
 /// Builds a file in memory.
 pub(crate) fn build(

@@ -5,8 +5,8 @@ use std::fs;
 use bolt::{BoltError, Db, ElementDefect, MetaDefect, PageDefect, Pgid, Violation};
 use serde_json::Value;
 
-use crate::dump;
-use crate::fixtures::{fixture, json};
+use crate::bolt::dump;
+use crate::bolt::fixtures::{fixture, json};
 
 /// The cases of `damaged.json`, with the bytes of each file. Digests are left wrong: nothing here reads
 /// them.

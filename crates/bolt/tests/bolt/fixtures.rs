@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use bolt::Db;
 use serde_json::Value;
 
-use crate::dump;
+use crate::bolt::dump;
 
 const VERSIONS: [&str; 5] = ["3.4.23", "3.5.16", "3.5.30", "3.6.14", "3.7.4"];
 

@@ -8,9 +8,9 @@ use bolt::{
 };
 use proptest::prelude::*;
 
-use crate::building::{build, build_model, file, open_clean, options};
-use crate::dump;
-use crate::fixtures::fixture;
+use crate::bolt::building::{build, build_model, file, open_clean, options};
+use crate::bolt::dump;
+use crate::bolt::fixtures::fixture;
 
 /// Reads and checks everything in `bytes`, if they can be opened, and says whether all was well.
 fn exercise(bytes: &[u8]) -> bool {

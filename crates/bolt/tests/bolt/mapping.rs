@@ -68,7 +68,7 @@ fn a_mapped_file_that_shrinks_ends_the_process_with_a_reason() {
     let path = dir.path().join("db");
     fs::write(&path, vec![1; 200_000]).unwrap();
     let child = Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", "mapping::a_mapped_file_that_shrinks_ends_the_process_with_a_reason"])
+        .args(["--exact", std::thread::current().name().unwrap()])
         .env(CHILD, &path)
         .output()
         .unwrap();

@@ -279,7 +279,8 @@ fn a_file_encrypted_to_a_key_is_no_file_of_identities() {
 }
 
 #[test]
-fn age_reads_what_we_write_and_we_what_it_writes() {
+#[cfg_attr(not(feature = "e2e"), ignore = "needs age: ./test system")]
+fn e2e_age_reads_what_we_write_and_we_what_it_writes() {
     let folder = tempfile::tempdir().unwrap();
     let path = |name: &str| folder.path().join(name);
     let run = |command: &mut Command| {

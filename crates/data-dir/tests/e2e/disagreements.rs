@@ -1,6 +1,8 @@
 //! Intact databases that disagree with their WAL.
 
-use crate::{assert_true_state, back_up, lay_out, repairs::run_repair, salvage::zero_pages, save};
+use crate::e2e::{
+    assert_true_state, back_up, lay_out, repairs::run_repair, salvage::zero_pages, save,
+};
 use data_dir::{BaseOrigin, Disagreement, OfflineError, StoppedMember, glance, visit_revisions};
 use etcd_apply::Change;
 use etcd_raftfiles::{

@@ -1,6 +1,6 @@
 //! States of the past.
 
-use crate::{assert_true_state, back_up, lay_out, save, start};
+use crate::e2e::{assert_true_state, back_up, lay_out, save, start};
 use data_dir::{
     ChangeQuery, HistoryPoint, OfflineError, StoppedMember, list_changes, read_new_changes,
 };

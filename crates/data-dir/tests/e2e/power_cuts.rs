@@ -1,6 +1,6 @@
 //! Power cuts: 25 for each release, alone and as one of three.
 
-use crate::{assert_true_state, back_up, lay_out, save, start};
+use crate::e2e::{assert_true_state, back_up, lay_out, save, start};
 use data_dir::{BaseOrigin, DatabaseCheck, KeyVerdict, OfflineError, SavedOffline, StoppedMember};
 use etcd_apply::Change;
 use std::collections::BTreeMap;

@@ -1,6 +1,6 @@
 //! Repaired directories, under the real etcd.
 
-use crate::{assert_true_state, back_up, save, start};
+use crate::e2e::{assert_true_state, back_up, save, start};
 use data_dir::{
     StoppedMember,
     repair::{RepairError, RepairOptions, RepairPlan, repair, undo_repair},

@@ -1,6 +1,6 @@
 //! Salvages of real data directories whose log does not reach back to any backup.
 
-use crate::{
+use crate::e2e::{
     back_up, lay_out,
     repairs::{identity, run_repair},
     save, start,

@@ -1,6 +1,6 @@
 //! Logs of an etcd with users and passwords, which have the requests that it denied, too.
 
-use crate::{lay_out, save};
+use crate::e2e::{lay_out, save};
 use data_dir::{BaseOrigin, StoppedMember};
 use snapshot::{DigestRule, Snapshot};
 use std::sync::Arc;
@@ -51,7 +51,7 @@ fn what_etcd_denied_is_left_out_and_users_are_made_again() {
             .flag("--bcrypt-cost=4")
             .start();
         SET_UP.into_iter().for_each(|command| drop(cluster.etcdctl(command.split(' '))));
-        let (backup, lease) = (crate::back_up(&cluster), cluster.grant_lease(36_000));
+        let (backup, lease) = (crate::e2e::back_up(&cluster), cluster.grant_lease(36_000));
         let mut denied = 0;
         for (user, command) in COMMANDS {
             let login =

@@ -1,6 +1,8 @@
 //! What counts as a difference.
 
-use crate::{CRDS, Writes, check, file, inspector, make_object, selection, short_key, view};
+use crate::inspect_rules::{
+    CRDS, Writes, check, file, inspector, make_object, selection, short_key, view,
+};
 use inspect::{Against, Comparison, Detail, DiffOptions, InspectError};
 use kube_encryption::Keyring;
 use serde_json::{Value, json};

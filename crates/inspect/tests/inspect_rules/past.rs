@@ -1,6 +1,8 @@
 //! Versions, deletions, and what a restore undoes.
 
-use crate::{CRDS, Writes, check, file, flag, inspector, selection, short_key, view};
+use crate::inspect_rules::{
+    CRDS, Writes, check, file, flag, inspector, selection, short_key, view,
+};
 use backup::Watcher;
 use base64::{Engine, prelude::BASE64_STANDARD};
 use codec::{Encoding, Identities};

@@ -1,6 +1,6 @@
 //! Selections and sizes.
 
-use crate::{Writes, check, file, inspector, selection, short_key, view};
+use crate::inspect_rules::{Writes, check, file, inspector, selection, short_key, view};
 use inspect::{InspectError, SizeGroup};
 use serde_json::json;
 use tempfile::NamedTempFile;

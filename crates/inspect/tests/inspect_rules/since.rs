@@ -1,6 +1,6 @@
 //! The states from which `undelete --since` takes deleted namespaces.
 
-use crate::{Writes, file, inspector, selection};
+use crate::inspect_rules::{Writes, file, inspector, selection};
 use serde_json::json;
 use undelete::{Since, UndeleteError, choose_since};
 use units::Revision;

@@ -6,8 +6,8 @@ use kube_objects::{
 };
 use serde_json::json;
 
-use crate::fixtures::read_versions;
-use crate::{cbor, decoded, field, integer, protobuf};
+use crate::decoder::fixtures::read_versions;
+use crate::decoder::{cbor, decoded, field, integer, protobuf};
 
 #[test]
 fn every_copy_of_a_secret_value_is_masked_and_names_stay() {

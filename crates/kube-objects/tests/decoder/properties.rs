@@ -10,8 +10,8 @@ use proptest::prelude::*;
 use proptest::sample::Index;
 use serde_json::json;
 
-use crate::fixtures::{Stored, read_versions};
-use crate::{cbor, decoded, field, integer, protobuf};
+use crate::decoder::fixtures::{Stored, read_versions};
+use crate::decoder::{cbor, decoded, field, integer, protobuf};
 
 static REAL_VALUES: LazyLock<Vec<Stored>> = LazyLock::new(|| {
     let all = ["1.20", "1.34-cbor"].into_iter().flat_map(read_versions);

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use kube_objects::{decode, validate};
 
-use crate::fixtures::read_versions;
+use crate::decoder::fixtures::read_versions;
 
 #[test]
 fn validate_agrees_with_decode_on_damaged_objects() {

@@ -3,7 +3,7 @@
 use kube_objects::{DecodeError, UNKNOWN_FIELDS, decode, decode_metadata};
 use serde_json::json;
 
-use crate::{cbor, decoded, field, integer, protobuf};
+use crate::decoder::{cbor, decoded, field, integer, protobuf};
 
 #[test]
 fn other_values_are_not_objects() {

@@ -2,7 +2,7 @@
 
 use testbed::{Cluster, Etcd, Run, Security, until};
 
-use crate::{lifeboat, listing, restore_all, text};
+use crate::e2e::{lifeboat, listing, restore_all, text};
 
 const USER: &str = "--user=root:secret";
 

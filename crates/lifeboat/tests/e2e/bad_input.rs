@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 
 use testbed::{Cluster, CutStream, Etcd, Run, Security};
 
-use crate::{client, lifeboat, listing, text};
+use crate::e2e::{client, lifeboat, listing, text};
 
 /// A failed save: this code, these words, and an empty folder.
 #[track_caller]
@@ -139,7 +139,7 @@ fn a_stream_that_is_cut_half_way_leaves_nothing() {
     let cluster = Cluster::builder(Etcd::V3_5).members(1).security(Security::Plain).start();
     cluster.write_sample();
     let whole = cluster.folder().join("whole.db");
-    crate::save(&cluster, &whole);
+    crate::e2e::save(&cluster, &whole);
     let size = whole.metadata().unwrap().len();
     for percent in [10, 50, 90] {
         let cut = CutStream::before(&cluster.client_url(0), size * percent / 100);
@@ -176,5 +176,5 @@ fn a_snapshot_goes_to_stdout_as_it_is() {
     let run = client(&cluster, &["snapshot", "save", "-"]).ok();
     std::fs::write(&file, &run.stdout_bytes).unwrap();
     lifeboat().run(["snapshot", "verify", text(&file)]).ok();
-    assert_eq!(crate::hash_snapshot(&file, revision), u64::from(hash.hash));
+    assert_eq!(crate::e2e::hash_snapshot(&file, revision), u64::from(hash.hash));
 }

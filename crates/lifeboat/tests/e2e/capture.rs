@@ -12,7 +12,7 @@ mod uncertainty;
 mod upgrades;
 mod upkeep;
 
-use crate::{lifeboat, text};
+use crate::e2e::{lifeboat, text};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use std::process::{Child, Command};

@@ -2,7 +2,7 @@
 
 use testbed::{Cluster, Etcd};
 
-use crate::{Workdir, client, text};
+use crate::e2e::{Workdir, client, text};
 
 /// Makes `server.pem` and `client.pem` anew with keys on `$curve`, by an authority with such a key, and a second authority of the
 /// same name.

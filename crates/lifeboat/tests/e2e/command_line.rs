@@ -2,7 +2,7 @@
 
 use testbed::{Cluster, Etcd, Security};
 
-use crate::{Workdir, text};
+use crate::e2e::{Workdir, text};
 
 const BACKUP: &str = "backup --repo repo --cluster prod --from-file s.db";
 

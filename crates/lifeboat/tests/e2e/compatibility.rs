@@ -4,7 +4,7 @@ use std::path::Path;
 
 use testbed::{Cluster, Etcd, Run, Security, Tool, until};
 
-use crate::{lifeboat, listing, run_file_tool, text};
+use crate::e2e::{lifeboat, listing, run_file_tool, text};
 
 /// A cluster, and lifeboat through a link named `etcdctl` in a folder of its own.
 struct Stage {

@@ -1,6 +1,6 @@
 //! The files that k0s, OpenShift, k3s and RKE2 leave: their backups, snapshots and kine's database.
 
-use crate::{lifeboat, listing, text};
+use crate::e2e::{lifeboat, listing, text};
 use data_dir::{StoppedMember, outline};
 use std::{fs, os::unix::fs::MetadataExt, path::Path, process::Command};
 use tempfile::TempDir;

@@ -2,7 +2,7 @@
 
 use testbed::{Cluster, Etcd, Security};
 
-use crate::{Workdir, listing};
+use crate::e2e::{Workdir, listing};
 
 /// Runs its arguments without locks, hard links and renames with flags.
 const RESTRICT: &str = "strace -f -o /dev/null --inject=flock:error=ENOLCK --inject=linkat:error=EPERM --inject=renameat2:error=EINVAL";

@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 
 use testbed::{Cluster, Etcd, Run, Security};
 
-use crate::{lifeboat, listing, text};
+use crate::e2e::{lifeboat, listing, text};
 
 const KILLS: u32 = 50;
 

@@ -4,7 +4,7 @@ use std::process::Command;
 
 use testbed::{Cluster, Etcd, Run, Security, until};
 
-use crate::{client, lifeboat};
+use crate::e2e::{client, lifeboat};
 
 /// Without a release that is named, output is that of etcdctl 3.5.
 #[test]

@@ -1,6 +1,6 @@
 //! `repair`, `log` and `--at`, as their users run them.
 
-use crate::{client, lifeboat, listing, text};
+use crate::e2e::{client, lifeboat, listing, text};
 use std::{
     fs,
     io::{BufRead, BufReader},

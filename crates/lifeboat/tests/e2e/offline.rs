@@ -2,7 +2,7 @@
 
 use testbed::{Cluster, Etcd, Run, Security, bolt_check};
 
-use crate::{hash_snapshot, lifeboat, text};
+use crate::e2e::{hash_snapshot, lifeboat, text};
 
 /// A save from the directory of each member of a cluster that is down, in JSON.
 fn save_each(cluster: &Cluster, more: &[&str]) -> Vec<Run> {

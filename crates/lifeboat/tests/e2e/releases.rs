@@ -4,7 +4,7 @@ use std::process::Command;
 
 use testbed::{Cluster, Etcd, Run, Security, Tool, fixtures::fixture, until};
 
-use crate::{lifeboat, text};
+use crate::e2e::{lifeboat, text};
 
 /// Each server with the tools that are stood in for. The oldest and the newest are asked by all of them: scripts outlive
 /// upgrades.
@@ -96,7 +96,7 @@ fn every_release_describes_a_snapshot_as_its_own_tool_does() {
                 let copy = folder.path().join("copy.db");
                 std::fs::copy(fixture(file), &copy).unwrap();
                 let line = ["snapshot", "status", text(&copy), "-w", format];
-                let theirs = crate::run_file_tool(release, &line);
+                let theirs = crate::e2e::run_file_tool(release, &line);
                 let mut ours = etcdutl.command(line);
                 ours.env("LIFEBOAT_ETCD_VERSION", release.minor());
                 let ours = Run::of(&mut ours).ok();

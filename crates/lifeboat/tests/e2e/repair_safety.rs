@@ -1,6 +1,6 @@
 //! `repair` never drops data silently: interrupted repairs, undo after later writes, and v2 keys.
 
-use crate::{lifeboat, text};
+use crate::e2e::{lifeboat, text};
 use serde_json::Value;
 use std::{
     fs,

@@ -2,7 +2,7 @@
 
 use testbed::{Cluster, Etcd, Security};
 
-use crate::{Workdir, listing, save, text};
+use crate::e2e::{Workdir, listing, save, text};
 
 /// The names of the members that a restore makes.
 #[track_caller]

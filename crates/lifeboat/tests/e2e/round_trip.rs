@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use serde::Deserialize;
 use testbed::{Cluster, Etcd, HashKv, KeyValue, Security, bolt_check, until};
 
-use crate::{hash_snapshot, lifeboat, live, restore_all, run_file_tool, save, text};
+use crate::e2e::{hash_snapshot, lifeboat, live, restore_all, run_file_tool, save, text};
 
 /// What must be the same before and after.
 #[derive(Debug, PartialEq, Deserialize)]

@@ -1,6 +1,6 @@
 //! A second restore starts above the revisions that clients saw after the first one.
 
-use crate::lifeboat;
+use crate::e2e::lifeboat;
 use testbed::{Cluster, Etcd, Run, Security, Tool};
 
 const MARGIN: i64 = 1_000_000_000;

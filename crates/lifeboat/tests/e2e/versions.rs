@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use serde::Deserialize;
 use testbed::{Cluster, Etcd, Security, bolt_check, fixtures};
 
-use crate::round_trip::Contents;
-use crate::{hash_snapshot, lifeboat, restore_all, run_file_tool, save, text};
+use crate::e2e::round_trip::Contents;
+use crate::e2e::{hash_snapshot, lifeboat, restore_all, run_file_tool, save, text};
 
 /// The page with the table, which begins with this cell.
 const PAGE: &str = "../../docs/reference/compatibility.md";

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, fs, net::TcpListener, path::Path, process::Comm
 
 use testbed::{Certificates, Run};
 
-use crate::{Console, PROD, Process, Response, Site, assert_has, curl};
+use crate::e2e_console::{Console, PROD, Process, Response, Site, assert_has, curl};
 
 #[test]
 fn only_reads_with_the_token_from_the_own_origin_are_served() {

@@ -7,7 +7,7 @@ use jiff::{SignedDuration, Timestamp};
 use serde_json::json;
 use testbed::{ControlPlane, Run};
 
-use crate::{
+use crate::e2e_console::{
     Console, PROD, PROGRAM, Site, assert_has, list_tree,
     webdriver::{Browser, FOREIGN_HOST, rerun_isolated},
 };

@@ -5,7 +5,7 @@ use std::{fs, path::PathBuf};
 use serde_json::{Value, json};
 use testbed::Run;
 
-use crate::{Console, PROD, Site, assert_has, list_tree};
+use crate::e2e_console::{Console, PROD, Site, assert_has, list_tree};
 
 const SECRET: (&str, &str) = (
     "/registry/secrets/shop/db",

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use testbed::{Port, Run, from_environment, until};
 
-use crate::{Process, curl};
+use crate::e2e_console::{Process, curl};
 
 /// The only name that the browser can resolve.
 pub(crate) const FOREIGN_HOST: &str = "foreign.test";

@@ -1,6 +1,6 @@
 //! A full database, the warnings that precede it, and `--fix`.
 
-use crate::scene::{Scene, on_releases};
+use crate::e2e_doctor::scene::{Scene, on_releases};
 use testbed::{Etcd, until};
 
 const QUOTA: &str = "--quota-backend-bytes=4000000";

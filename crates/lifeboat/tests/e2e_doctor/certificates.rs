@@ -1,6 +1,6 @@
 //! Certificates that have expired or do not match.
 
-use crate::scene::{Scene, on_releases};
+use crate::e2e_doctor::scene::{Scene, on_releases};
 use jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
 use std::{fs, path::PathBuf};

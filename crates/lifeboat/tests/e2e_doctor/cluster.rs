@@ -1,6 +1,6 @@
 //! Faults of the membership and the quorum.
 
-use crate::scene::{Scene, on_releases};
+use crate::e2e_doctor::scene::{Scene, on_releases};
 use std::{
     io::{BufRead, BufReader},
     process::Stdio,

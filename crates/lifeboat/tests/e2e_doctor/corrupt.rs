@@ -1,7 +1,7 @@
 //! Members that hold different data, what `recover` reports about a faulty cluster, and doctor's
 //! use of SSH.
 
-use crate::scene::{RECOVER_FLAGS, Scene, on_releases};
+use crate::e2e_doctor::scene::{RECOVER_FLAGS, Scene, on_releases};
 use std::fs;
 use testbed::{Etcd, Run, until};
 

@@ -1,6 +1,6 @@
 //! Faults of the data.
 
-use crate::scene::{Scene, on_releases};
+use crate::e2e_doctor::scene::{Scene, on_releases};
 use serde_json::{Value, json};
 use std::{fs, os::unix::fs::FileExt, path::PathBuf};
 use testbed::{Etcd, until};

@@ -1,6 +1,6 @@
 //! Faults of a member's files, disk and address.
 
-use crate::scene::{Scene, on_releases};
+use crate::e2e_doctor::scene::{Scene, on_releases};
 use std::{
     net::TcpStream,
     path::PathBuf,

@@ -1,6 +1,6 @@
 //! Kubernetes objects that do not decode.
 
-use crate::scene::{Scene, on_releases};
+use crate::e2e_doctor::scene::{Scene, on_releases};
 use hosts::quote;
 use serde_json::{Value, json};
 use std::{fs, os::unix::fs::PermissionsExt};
@@ -151,7 +151,7 @@ fn a_fix_keeps_the_last_good_version_and_encrypted_objects_are_listed_as_uncheck
     put(&scene, key, &object("ConfigMap", "app"), "");
     let good = get(&scene, key)["value"].clone();
     put(&scene, key, b"broken", "");
-    crate::capacity::fill(&scene, |_| "filler".into());
+    crate::e2e_doctor::capacity::fill(&scene, |_| "filler".into());
 
     // Whether the space that is left to free is enough depends on the layout of the pages.
     let fix = scene.shell("lifeboat doctor c.yaml --command-timeout 120s --fix --yes");

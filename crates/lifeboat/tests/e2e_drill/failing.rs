@@ -1,6 +1,6 @@
 //! Each failure is reported as what it is.
 
-use crate::{Site, step_names};
+use crate::e2e_drill::{Site, step_names};
 use std::{fs, process::Command};
 use testbed::{Etcd, Run, fixtures::fixture};
 

@@ -1,6 +1,6 @@
 //! The scratch etcd is private, and ends with its drill.
 
-use crate::{Background, Site};
+use crate::e2e_drill::{Background, Site};
 use rustix::process::{Pid, Signal, kill_process};
 use std::{
     fs,

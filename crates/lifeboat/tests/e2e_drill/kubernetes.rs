@@ -5,7 +5,7 @@ use std::{fs, io::ErrorKind, net::TcpListener, path::PathBuf};
 use serde_json::{Value, json};
 use testbed::{Client, ControlPlane, Etcd, Run};
 
-use crate::{Site, step_names};
+use crate::e2e_drill::{Site, step_names};
 
 /// Every object of these tests has this in its name, and no stored report may.
 const PRIVATE: &str = "hush";

@@ -1,6 +1,6 @@
 //! Drills that pass.
 
-use crate::{Site, step_names};
+use crate::e2e_drill::{Site, step_names};
 use std::{
     collections::BTreeSet,
     env,

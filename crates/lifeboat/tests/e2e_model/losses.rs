@@ -1,7 +1,7 @@
 //! Each seed loses data once, and then keeps the cluster busy for a month. The last point before
 //! the loss must stay stored and reported, and ordinary operation must raise no finding.
 
-use crate::{etcd::read_snapshot, model::StateId, run_seed, run_seeds, world::World};
+use crate::e2e_model::{etcd::read_snapshot, model::StateId, run_seed, run_seeds, world::World};
 use serde_json::Value;
 use std::process::Command;
 use testbed::{Run, SplitMix};

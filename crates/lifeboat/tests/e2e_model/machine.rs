@@ -1,6 +1,6 @@
 //! The machine that runs Lifeboat: its repository, its clock and its processes.
 
-use crate::{Setup, clock::Clock, etcd::Member};
+use crate::e2e_model::{Setup, clock::Clock, etcd::Member};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use std::{

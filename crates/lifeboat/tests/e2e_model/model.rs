@@ -4,7 +4,7 @@
 //! directory) below the state that it came from. *Visits* list the states of the production cluster
 //! in the order in which it served them. A rollback visits an earlier life again.
 
-use crate::etcd::Keys;
+use crate::e2e_model::etcd::Keys;
 use std::iter::successors;
 
 pub(crate) type StateId = usize;

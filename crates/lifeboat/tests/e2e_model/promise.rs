@@ -9,7 +9,7 @@ mod mishaps;
 mod recovery;
 mod site;
 
-use crate::{Setup, run_seeds};
+use crate::e2e_model::{Setup, run_seeds};
 use site::Site;
 use std::{
     collections::BTreeMap,

@@ -1,6 +1,6 @@
 //! Draws points of every kind, with the answers that the model accepts, and checks them.
 
-use crate::{
+use crate::e2e_model::{
     etcd::{Keys, read_snapshot},
     model::StateId,
     verdict::{Demand, PointKind, Query, Verdict},

@@ -1,6 +1,6 @@
 //! The random sequence of events in one run.
 
-use crate::{
+use crate::e2e_model::{
     etcd::{INITIAL_TOKEN, Member},
     model::StateId,
     queries::FEW_KEYS,

@@ -1,6 +1,6 @@
 //! Judges Lifeboat's answer to one point, and counts the verdicts.
 
-use crate::{
+use crate::e2e_model::{
     etcd::Keys,
     model::{Model, StateId},
 };

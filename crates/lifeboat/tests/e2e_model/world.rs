@@ -1,7 +1,7 @@
 //! One run: the production cluster, Lifeboat's machine, the model, and the basic operations that
 //! keep the three in step.
 
-use crate::{
+use crate::e2e_model::{
     Setup,
     etcd::{INITIAL_TOKEN, Member},
     machine::{Capture, ListedBackup, Machine},

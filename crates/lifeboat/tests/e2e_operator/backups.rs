@@ -1,6 +1,6 @@
 //! One backup: made, shown, deleted or kept.
 
-use crate::world::{World, backup_of, is_ready, is_synced, line_of, plain};
+use crate::e2e_operator::world::{World, backup_of, is_ready, is_synced, line_of, plain};
 use kube::api::{ListParams, Patch, PatchParams};
 use operator::api::{BackupPhase, BackupStore, EtcdBackup};
 use operator::conditions;

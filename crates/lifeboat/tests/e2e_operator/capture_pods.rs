@@ -1,6 +1,6 @@
 //! History captured in a Deployment. The tests act as the Deployment controller and the kubelet.
 
-use crate::{
+use crate::e2e_operator::{
     history::{change_schedule, record_value},
     pods::{mount_secrets, patch_status},
     schedules::schedule,

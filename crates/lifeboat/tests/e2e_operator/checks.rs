@@ -1,6 +1,6 @@
 //! Drills and verification of a schedule. No pod runs here: the test runs each Job's command.
 
-use crate::{
+use crate::e2e_operator::{
     pods::{self, end_job},
     world::{World, backup_of, plain},
 };

@@ -1,6 +1,6 @@
 //! EtcdBackups of the CoreOS operator: made as it made them, taken over from it, and told what is wrong with them.
 
-use crate::world::{DEPLOY, Operator, World, line_of, plain};
+use crate::e2e_operator::world::{DEPLOY, Operator, World, line_of, plain};
 use kube::{
     Api, Resource,
     api::{ApiResource, DynamicObject, GroupVersionKind, Patch, PatchParams, PostParams},

@@ -10,7 +10,7 @@ mod process;
 mod protection;
 mod restore;
 
-use crate::world::World;
+use crate::e2e_operator::world::World;
 use cell::Cell;
 use fixtures::Fixtures;
 

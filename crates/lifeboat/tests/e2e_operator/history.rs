@@ -1,6 +1,6 @@
 //! History that a schedule records, and restores from it.
 
-use crate::{
+use crate::e2e_operator::{
     pods::{etcd_set, job, make_pod_of_set, remove_pod_of_set, run, wait_until_scaled},
     restores::wait_for_phase,
     schedules::schedule,

@@ -1,7 +1,7 @@
 //! Backups in Jobs. No pod runs here: the test does what its Job says, and says what Kubernetes would.
 
-use crate::pods::{end_job, patch_status};
-use crate::world::{World, backup_of, plain};
+use crate::e2e_operator::pods::{end_job, patch_status};
+use crate::e2e_operator::world::{World, backup_of, plain};
 use k8s_openapi::api::{
     batch::v1::Job,
     core::v1::{Pod, ResourceQuota},

@@ -1,6 +1,6 @@
 //! Operators that begin, end, and wait for each other.
 
-use crate::world::{DEPLOY, World, backup_of, plain};
+use crate::e2e_operator::world::{DEPLOY, World, backup_of, plain};
 use k8s_openapi::api::coordination::v1::Lease;
 use kube::{Api, api::PostParams};
 use operator::api::{BackupPhase, EtcdBackup};

@@ -1,6 +1,6 @@
 //! Which namespaces an operator watches, and an API server that goes and comes.
 
-use crate::world::{World, backup_of, plain};
+use crate::e2e_operator::world::{World, backup_of, plain};
 use operator::api::{BackupPhase, BackupStore, EtcdBackup};
 use serde_json::json;
 use std::{

@@ -1,7 +1,7 @@
 //! What kubelet and the controllers of Kubernetes would do, of which none run here.
 
-use crate::waiting::Kind;
-use crate::world::World;
+use crate::e2e_operator::waiting::Kind;
+use crate::e2e_operator::world::World;
 use k8s_openapi::api::{
     apps::v1::StatefulSet,
     batch::v1::Job,

@@ -1,6 +1,6 @@
 //! The verdict on a schedule, and the backups that must survive it.
 
-use crate::{
+use crate::e2e_operator::{
     schedules::{run_now, schedule},
     world::{World, backup_of, plain},
 };

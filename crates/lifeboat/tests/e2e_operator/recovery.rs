@@ -1,6 +1,6 @@
 //! What a schedule reports about a recovery, and objects that come back without their status.
 
-use crate::{
+use crate::e2e_operator::{
     schedules::{run_now, schedule},
     world::{World, backup_of, plain},
 };

@@ -1,6 +1,6 @@
 //! Successive restores of one StatefulSet: copies of the object, revisions, and late writes.
 
-use crate::{
+use crate::e2e_operator::{
     pods::{etcd_set, job, make_pod_of_set, remove_pod_of_set, run, wait_until_scaled},
     restores::wait_for_phase,
     targets::{ends, patch, wait_until_told},

@@ -1,6 +1,6 @@
 //! Repositories that are gone, and such that are full.
 
-use crate::{
+use crate::e2e_operator::{
     jobs::{job, obey},
     world::{World, backup_of, is_ready, plain},
 };

@@ -1,6 +1,6 @@
 //! Restores. No pod runs here: the test does what their Jobs say, and says what Kubernetes would.
 
-use crate::{
+use crate::e2e_operator::{
     pods::{claim, etcd_set, job, make_pod_of_set, remove_pod_of_set, run, wait_until_scaled},
     world::{World, backup_of, line_of, plain},
 };

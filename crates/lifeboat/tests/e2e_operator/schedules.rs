@@ -1,6 +1,6 @@
 //! Backups that recur.
 
-use crate::world::{World, backup_of, is_ready, plain};
+use crate::e2e_operator::world::{World, backup_of, is_ready, plain};
 use kube::api::{ListParams, Patch, PatchParams, PostParams};
 use operator::api::{BackupPhase, BackupStore, EtcdBackup, EtcdBackupSchedule};
 use operator::conditions;

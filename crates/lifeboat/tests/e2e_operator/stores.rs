@@ -1,6 +1,6 @@
 //! Stores: what is in them as objects, and what they keep from being deleted.
 
-use crate::world::{World, backup_of, is_synced, plain};
+use crate::e2e_operator::world::{World, backup_of, is_synced, plain};
 use kube::{
     ResourceExt,
     api::{DeleteParams, ListParams, Patch, PatchParams},

@@ -1,7 +1,7 @@
 //! One StatefulSet, and restores that want it: one at a time, as it was when it began, and none that could not be ended. No pod runs
 //! here: the test does what Jobs say, and says what Kubernetes would.
 
-use crate::{
+use crate::e2e_operator::{
     pods::{etcd_set, job, remove_pod_of_set, run, wait_until_scaled},
     world::{World, plain},
 };

@@ -3,7 +3,7 @@
 //! Every ambient source holds a marker. One mock is the tenant's server, every metadata service and
 //! the proxy for all other addresses. A metadata service has its marker in its URL.
 
-use crate::{
+use crate::e2e_operator::{
     compat, pods,
     world::{Operator, World, backup_of, plain},
 };

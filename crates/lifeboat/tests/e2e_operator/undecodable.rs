@@ -1,6 +1,6 @@
 //! Objects that the operator cannot decode affect only themselves.
 
-use crate::world::{World, backup_of, plain};
+use crate::e2e_operator::world::{World, backup_of, plain};
 use operator::{api::EtcdBackupSchedule, conditions};
 use serde_json::{Value, json};
 use testbed::Etcd;

@@ -1,7 +1,7 @@
 //! Backups of CSI volume snapshots. The test plays the snapshot controller and kubelet; the real
 //! ones run in `tools/kube`.
 
-use crate::{
+use crate::e2e_operator::{
     jobs::{apply, exceed_time_limit, job, wait_for_reason},
     pods::{claim, run},
     world::{World, backup_of, plain},

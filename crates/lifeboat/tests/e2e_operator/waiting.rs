@@ -1,6 +1,6 @@
 //! Waiting for what an operator does: with patience, and with word of what was there instead.
 
-use crate::world::World;
+use crate::e2e_operator::world::World;
 use k8s_openapi::api::{
     authorization::v1::{ResourceAttributes, SubjectAccessReview, SubjectAccessReviewSpec},
     core::v1::Event,

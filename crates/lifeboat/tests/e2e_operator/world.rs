@@ -1,6 +1,6 @@
 //! A Kubernetes without nodes, with our kinds, and operators in it.
 
-use crate::waiting::{Kind, poll};
+use crate::e2e_operator::waiting::{Kind, poll};
 use k8s_openapi::api::core::v1::{Event, Namespace, Secret};
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::{

@@ -2,7 +2,7 @@
 
 use testbed::{Etcd, EtcdOnHosts, Host, Run, UnitStyle};
 
-use crate::{Scene, WatchedRun, is_step};
+use crate::e2e_recover::{Scene, WatchedRun, is_step};
 
 const START: &str = "/usr/local/sbin/start-etcd";
 

@@ -2,7 +2,7 @@
 
 use testbed::{Etcd, EtcdOnHosts, Host, Run};
 
-use crate::Scene;
+use crate::e2e_recover::Scene;
 
 /// What an administrator keeps beside the data.
 const SETTINGS: &str = "etcd.yml";

@@ -1,6 +1,6 @@
 //! `lifeboat doctor` on hosts with systemd, where it finds etcd's unit and reads its journal.
 
-use crate::{Scene, lifeboat, stripped_binary};
+use crate::e2e_recover::{Scene, lifeboat, stripped_binary};
 use serde_json::{Value, json};
 use testbed::{Etcd, EtcdOnHosts, Hosts, Run, Tool, until};
 

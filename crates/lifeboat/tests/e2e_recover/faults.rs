@@ -2,7 +2,7 @@
 
 use testbed::{Etcd, EtcdOnHosts, Run};
 
-use crate::{Gate, Scene, WatchedRun, is_step};
+use crate::e2e_recover::{Gate, Scene, WatchedRun, is_step};
 
 /// Stands before the `rm` that makes way for what arrives on a host: once, when the `db` comes, it does something more. The stream
 /// is its standard input too.

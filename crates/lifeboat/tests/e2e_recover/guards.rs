@@ -5,7 +5,7 @@ use std::process::Command;
 use rustix::process::{Pid, Signal, kill_process};
 use testbed::{Etcd, EtcdOnHosts, Run, Security};
 
-use crate::{Gate, Scene, WatchedRun, is_step, lifeboat};
+use crate::e2e_recover::{Gate, Scene, WatchedRun, is_step, lifeboat};
 
 /// The members run as they did: none was stopped and started.
 #[track_caller]

@@ -2,7 +2,7 @@
 
 use testbed::{Etcd, EtcdOnHosts, Fault, FaultProxy, Identity, Run, S3};
 
-use crate::{Gate, Scene, WatchedRun, lifeboat};
+use crate::e2e_recover::{Gate, Scene, WatchedRun, lifeboat};
 
 /// Goal: a continued run and hosts that pull restore the planned revision, and raise it alike. Method: the run is killed
 /// and its build is lost; then the mark is moved, and more history is recorded.

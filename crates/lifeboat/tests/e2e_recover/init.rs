@@ -4,7 +4,7 @@ use testbed::{
     Etcd, EtcdOnHosts, Fault, FaultProxy, Host, Hosts, Identity, Run, S3, from_environment, until,
 };
 
-use crate::stripped_binary;
+use crate::e2e_recover::stripped_binary;
 
 /// Prints everything that `init` could change.
 const STATE: &str = "find /etc/lifeboat /etc/systemd/system -path '*lifeboat*' -type f \

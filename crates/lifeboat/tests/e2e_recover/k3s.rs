@@ -1,6 +1,6 @@
 //! `recover` on k3s servers, with the stand-in `k3s.sh` under a real systemd.
 
-use crate::sheet::Site;
+use crate::e2e_recover::sheet::Site;
 use testbed::{Etcd, EtcdOnHosts, Host, Hosts, Run};
 
 const CONFIG: &str = "/etc/rancher/k3s/config.yaml";

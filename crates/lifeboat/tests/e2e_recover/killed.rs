@@ -1,5 +1,5 @@
 //! `kill -9` of `recover`, at the boundary of every step and at random instants: `run` again finishes, and `rollback`
-//! brings the old cluster back with its data. `LIFEBOAT_KILLS=73 ./test exhaustive` makes 100 of them and more.
+//! brings the old cluster back with its data. `LIFEBOAT_KILLS=73 ./test release e2e` makes 100 of them and more.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -8,7 +8,9 @@ use std::time::{Duration, Instant};
 
 use testbed::{Etcd, EtcdOnHosts, Run, Security};
 
-use crate::{BACKED_UP, Random, Scene, WatchedRun, guards::only_run, is_step, lifeboat};
+use crate::e2e_recover::{
+    BACKED_UP, Random, Scene, WatchedRun, guards::only_run, is_step, lifeboat,
+};
 
 impl Scene {
     /// Counts the runs that have recorded their end.

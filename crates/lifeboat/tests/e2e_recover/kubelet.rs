@@ -3,7 +3,7 @@
 
 use testbed::{Etcd, EtcdOnHosts, Host, Hosts, Run, Security, UnitStyle, until};
 
-use crate::{Scene, lifeboat};
+use crate::e2e_recover::{Scene, lifeboat};
 
 pub(crate) const MANIFESTS: &str = "/etc/kubernetes/manifests";
 /// While this file is there, kubelet reaches no API server.

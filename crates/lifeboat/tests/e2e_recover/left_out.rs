@@ -4,7 +4,7 @@ use std::{fs, process::Command};
 
 use testbed::{Client, Etcd, EtcdOnHosts, Hosts, Run, Security, until};
 
-use crate::{Gate, Scene, WatchedRun, lifeboat};
+use crate::e2e_recover::{Gate, Scene, WatchedRun, lifeboat};
 
 /// `recover COMMAND` with a cluster file that has only the first host.
 fn recover_first(scene: &Scene, command: &str, more: &[&str]) -> Command {

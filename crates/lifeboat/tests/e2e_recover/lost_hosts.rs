@@ -5,7 +5,7 @@ use std::process::Command;
 
 use testbed::{Etcd, EtcdOnHosts, Run};
 
-use crate::{Gate, Scene, WatchedRun, is_step};
+use crate::e2e_recover::{Gate, Scene, WatchedRun, is_step};
 
 /// Goal: a host whose power is cut, in whichever step, costs nothing but time. Method: one run, and whenever a step
 /// begins, another host loses its power and boots again.

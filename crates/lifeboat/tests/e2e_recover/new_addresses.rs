@@ -1,6 +1,6 @@
 //! `--replaces` on hosts with systemd. `tools/kube/protect.sh` covers kubeadm.
 
-use crate::{init::install, sheet::Site};
+use crate::e2e_recover::{init::install, sheet::Site};
 use testbed::{Etcd, EtcdOnHosts, Host, Hosts, Security, UnitStyle};
 
 #[test]

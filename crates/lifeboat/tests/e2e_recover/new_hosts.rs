@@ -2,7 +2,7 @@
 
 use testbed::{Cluster, Etcd, EtcdOnHosts, Hosts, Run};
 
-use crate::{BACKED_UP, GENERATION, Scene, WatchedRun, is_step};
+use crate::e2e_recover::{BACKED_UP, GENERATION, Scene, WatchedRun, is_step};
 
 /// A cluster of which a snapshot is all that is left, and hosts where etcd is installed and has never run.
 fn scene() -> Scene {

@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicI32, Ordering};
 
 use testbed::{Etcd, EtcdOnHosts, Fault, FaultProxy, Host, Identity, Run, S3, until};
 
-use crate::secrets::{assert_not_in_process_list, find_files_with};
-use crate::{Gate, Scene, WatchedRun, lifeboat};
+use crate::e2e_recover::secrets::{assert_not_in_process_list, find_files_with};
+use crate::e2e_recover::{Gate, Scene, WatchedRun, lifeboat};
 
 /// Where a host keeps the program, and what is there: its inode, its hash.
 fn program(host: &Host) -> (String, String) {

@@ -7,7 +7,7 @@ use std::thread;
 use rustix::process::{Pid, Signal, kill_process};
 use testbed::{Client, Etcd, EtcdOnHosts, Hosts, Run, Security, UnitStyle, until};
 
-use crate::{
+use crate::e2e_recover::{
     Gate, Scene, WatchedRun, command,
     guards::only_run,
     is_step,

@@ -6,8 +6,8 @@ use std::time::{Duration, SystemTime};
 
 use testbed::{DiskImage, Etcd, EtcdOnHosts, Hosts, Run, until};
 
-use crate::killed::kills;
-use crate::{BACKED_UP, GENERATION, Random, Scene, WatchedRun, is_step};
+use crate::e2e_recover::killed::kills;
+use crate::e2e_recover::{BACKED_UP, GENERATION, Random, Scene, WatchedRun, is_step};
 
 impl Scene {
     /// Writes what the backup has not, and wants it back; m2 has it, too.

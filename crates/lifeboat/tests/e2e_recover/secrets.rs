@@ -7,7 +7,7 @@ use std::thread;
 
 use testbed::{Etcd, EtcdOnHosts, Run};
 
-use crate::Scene;
+use crate::e2e_recover::Scene;
 
 const PASSWORD: &str = "pw-91c4e07d5b";
 

@@ -1,6 +1,6 @@
 //! The recovery sheet, and `recover` without a cluster file, on hosts with systemd.
 
-use crate::init::{install, reinstall};
+use crate::e2e_recover::init::{install, reinstall};
 use std::process::Command;
 use testbed::{
     Etcd, EtcdOnHosts, Fault, FaultProxy, Host, Hosts, Identity, Run, S3, Security, UnitStyle,

@@ -2,7 +2,7 @@
 
 use testbed::{Etcd, EtcdOnHosts, Run};
 
-use crate::Scene;
+use crate::e2e_recover::Scene;
 
 /// Hosts without a member have etcd stopped, and no data in its place.
 #[track_caller]

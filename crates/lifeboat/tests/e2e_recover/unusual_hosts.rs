@@ -4,7 +4,7 @@ use std::process::Command;
 
 use testbed::{Etcd, EtcdOnHosts, Hosts, Run, until};
 
-use crate::{Scene, lifeboat, stripped_binary};
+use crate::e2e_recover::{Scene, lifeboat, stripped_binary};
 
 /// Debian builds Busybox without `flock`. This one has the options that Busybox' has.
 const BUSYBOX_FLOCK: &str = r#"#!/bin/sh

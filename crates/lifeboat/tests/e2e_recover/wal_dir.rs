@@ -2,7 +2,7 @@
 
 use testbed::{Etcd, EtcdOnHosts, Hosts, Run};
 
-use crate::Scene;
+use crate::e2e_recover::Scene;
 
 const WAL: &str = "/wal/etcd";
 

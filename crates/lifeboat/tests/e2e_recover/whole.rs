@@ -4,7 +4,7 @@ use std::process::Stdio;
 
 use testbed::{Etcd, EtcdOnHosts, Host, Run, UnitStyle};
 
-use crate::{Scene, lifeboat};
+use crate::e2e_recover::{Scene, lifeboat};
 
 const CLIENTS: [&str; 3] = ["kube-apiserver", "kube-scheduler", "kube-controller-manager"];
 
@@ -54,7 +54,7 @@ fn assert_owner_kept(scene: &Scene) {
 #[test]
 fn all_members_of_3_4_are_lost_and_one_command_brings_them_back() {
     let mut scene = Scene::new(EtcdOnHosts::builder(Etcd::V3_4));
-    scene.agent = crate::stripped_binary();
+    scene.agent = crate::e2e_recover::stripped_binary();
     let hash = scene.cluster.client().common_hashkv(scene.revision);
     scene.lose_all_members();
     // The program arrives with a zstd that works, with one that fails, and without any.

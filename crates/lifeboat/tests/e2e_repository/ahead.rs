@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path};
 
-use crate::{Repo, files, keys::Keys, snapshot, text};
+use crate::e2e_repository::{Repo, files, keys::Keys, snapshot, text};
 
 /// A backup whose object is spoilt: whoever reads it ends with code 3.
 #[track_caller]

@@ -1,6 +1,6 @@
 //! Chains that etcd-backup-restore has written; `fixtures/README.md` says what is in them.
 
-use crate::{files, lifeboat, observed, text};
+use crate::e2e_repository::{files, lifeboat, observed, text};
 use base64::{Engine, prelude::BASE64_STANDARD};
 use snapshot::{DigestRule, Sha256Digest, Snapshot};
 use std::{fs, path::PathBuf};

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use testbed::{Cluster, Etcd, Run, Security};
 
-use crate::{keys::Keys, lifeboat, observed, snapshot, text};
+use crate::e2e_repository::{keys::Keys, lifeboat, observed, snapshot, text};
 
 #[track_caller]
 fn run(config: &Path, arguments: &[&str]) -> Run {

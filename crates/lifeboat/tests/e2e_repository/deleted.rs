@@ -5,7 +5,7 @@ use std::process::Child;
 use jiff::Timestamp;
 use testbed::{Cluster, Etcd, Identity, S3, Security, until};
 
-use crate::{Keys, Repo, lifeboat, observed, snapshot, text};
+use crate::e2e_repository::{Keys, Repo, lifeboat, observed, snapshot, text};
 
 const BUCKET: &str = "locked";
 

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use testbed::fixtures::fixture;
 use testbed::{Emulator, Run};
 
-use crate::{Random, Repo, lifeboat, observed, set_modified_now, snapshot, text};
+use crate::e2e_repository::{Random, Repo, lifeboat, observed, set_modified_now, snapshot, text};
 
 /// Snapshots of etcd-backup-restore, and the fixtures that they are. The second is the one to be excluded.
 const OF_ETCDBR: [(&str, &str); 2] = [

@@ -2,7 +2,7 @@
 
 use testbed::{Certificates, Identity, Run, S3};
 
-use crate::{Repo, files, observed, reported, snapshot, text};
+use crate::e2e_repository::{Repo, files, observed, reported, snapshot, text};
 
 /// An endpoint where nobody listens, nor ever will.
 const NOBODY: &str = "http://127.0.0.1:1";

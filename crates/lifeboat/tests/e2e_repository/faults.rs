@@ -6,8 +6,8 @@ use std::path::Path;
 
 use testbed::{FaultProxy, Run, S3};
 
-use crate::keys::Keys;
-use crate::{Repo, observed, reported, snapshot, text};
+use crate::e2e_repository::keys::Keys;
+use crate::e2e_repository::{Repo, observed, reported, snapshot, text};
 
 /// One request in so many has something done to it.
 const ONE_IN: u64 = 6;
@@ -102,8 +102,13 @@ fn restore(repo: &Repo, data: &Path) {
     }
     let db = data.join("member/snap/db");
     let hash = |path: &Path, more: &[&str]| {
-        let mut command =
-            crate::lifeboat().command(["snapshot", "hashkv", text(path), "-w", "json"]);
+        let mut command = crate::e2e_repository::lifeboat().command([
+            "snapshot",
+            "hashkv",
+            text(path),
+            "-w",
+            "json",
+        ]);
         observed(command.args(more)).ok().json()["hash"].as_u64().unwrap()
     };
     assert_eq!(hash(&db, &[]), hash(&snapshot(), &[]), "{run}");

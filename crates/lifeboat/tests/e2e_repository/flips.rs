@@ -4,8 +4,8 @@ use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-use crate::keys::Keys;
-use crate::{Random, Repo, files, snapshot, text};
+use crate::e2e_repository::keys::Keys;
+use crate::e2e_repository::{Random, Repo, files, snapshot, text};
 
 /// How many bits, spread over the object by chance.
 const FLIPS: usize = 500;

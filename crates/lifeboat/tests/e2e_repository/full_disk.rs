@@ -6,7 +6,7 @@ use std::process::Command;
 
 use testbed::Run;
 
-use crate::{lifeboat, observed, snapshot};
+use crate::e2e_repository::{lifeboat, observed, snapshot};
 
 /// Runs a script of the shell with an empty file system of so many KiB at `small` in the current folder. `$LIFEBOAT`
 /// is the tool, `$SNAPSHOT` a snapshot of 1.2 MB.

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::{Repo, keys::Keys, lifeboat, observed, reported, snapshot, text};
+use crate::e2e_repository::{Repo, keys::Keys, lifeboat, observed, reported, snapshot, text};
 
 #[test]
 fn a_cluster_is_meant_by_its_variable_and_an_unknown_one_is_refused() {
@@ -239,7 +239,7 @@ fn every_command_works_after_a_lifecycle_rule_has_deleted_the_older_objects() {
     let repo = Repo::folder(&root);
     repo.backup(&snapshot()).ok();
     repo.verify_all();
-    let expiring = crate::files(&root);
+    let expiring = crate::e2e_repository::files(&root);
     // The pin outlasts its backup.
     repo.run(["keep", "newest", "--as", "old"]).ok();
     repo.backup(&snapshot()).ok();
@@ -247,12 +247,12 @@ fn every_command_works_after_a_lifecycle_rule_has_deleted_the_older_objects() {
         let _ = fs::remove_file(file);
     }
 
-    let left = crate::files(&root);
+    let left = crate::e2e_repository::files(&root);
     assert_eq!(repo.verify_all().len(), 1);
     repo.run(["keep"]).ok();
     repo.run(["restore", "--data-dir", text(&folder.path().join("data"))]).ok();
     repo.run(["copy", "--all", "--to", text(&copy)]).ok();
-    assert_eq!(crate::files(&root), left, "a read-only command has written");
+    assert_eq!(crate::e2e_repository::files(&root), left, "a read-only command has written");
 
     repo.backup(&snapshot()).ok().stderr_has(&["lifeboat.json was missing"]);
     assert!(root.join("lifeboat.json").exists());

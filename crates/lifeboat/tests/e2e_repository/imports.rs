@@ -5,8 +5,8 @@ use std::process::Command;
 
 use testbed::{Run, fixtures};
 
-use crate::keys::Keys;
-use crate::{Repo, lifeboat, observed, reported, snapshot, text};
+use crate::e2e_repository::keys::Keys;
+use crate::e2e_repository::{Repo, lifeboat, observed, reported, snapshot, text};
 
 /// HashKV of a file, as lifeboat computes it.
 #[track_caller]
@@ -104,7 +104,7 @@ fn an_import_that_is_damaged_or_no_snapshot_is_refused_and_leaves_no_backup() {
         run.stderr_has(&["error: ", "help: "]);
         assert!(!data.exists());
     }
-    let found = crate::files(&folder.path().join("repo"));
+    let found = crate::e2e_repository::files(&folder.path().join("repo"));
     assert!(!found.iter().any(|path| path.ends_with("manifest.json")), "{found:?}");
 }
 
@@ -171,7 +171,7 @@ fn files_that_a_restore_needs_are_kept_encrypted_and_come_back() {
     let refused = plain.run(arguments);
     assert!(matches!(refused.code, Some(2 | 5)), "{refused}");
     refused.stderr_has(&["--include-unencrypted", "--recipient"]);
-    assert!(crate::files(&folder.path().join("plain")).is_empty());
+    assert!(crate::e2e_repository::files(&folder.path().join("plain")).is_empty());
 
     let sealed = Repo::folder(&folder.path().join("sealed")).encrypted(&keys);
     sealed.run(arguments).ok();
@@ -188,7 +188,7 @@ fn files_that_a_restore_needs_are_kept_encrypted_and_come_back() {
         let include = to.join("include");
         let with = ["restore", "--data-dir", text(&data), "--include-to", text(&include)];
         repo.run(with).ok();
-        let found = crate::files(&include);
+        let found = crate::e2e_repository::files(&include);
         let key = found.iter().find(|path| path.ends_with("pki/etcd/ca.key"));
         assert_eq!(std::fs::read_to_string(key.unwrap()).unwrap(), "key\n");
         let ca = found.iter().find(|path| path.ends_with("pki/ca.crt")).unwrap();

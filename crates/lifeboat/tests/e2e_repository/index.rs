@@ -1,6 +1,6 @@
 //! The manifest index of a repository that is never pruned.
 
-use crate::{Repo, snapshot};
+use crate::e2e_repository::{Repo, snapshot};
 use std::fs;
 use testbed::S3;
 

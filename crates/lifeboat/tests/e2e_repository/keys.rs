@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 
 use age::secrecy::ExposeSecret;
 
-use crate::{Repo, observed, reported, snapshot, text};
+use crate::e2e_repository::{Repo, observed, reported, snapshot, text};
 
 /// The passphrase that protects identity files.
 pub(crate) const PASSPHRASE: &str = "passphrase-4d81f0c2e7 of nobody";

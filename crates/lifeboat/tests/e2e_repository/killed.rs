@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use testbed::{Cluster, Etcd, Run, S3, Security, until};
 
-use crate::{Random, Repo, observed, reported, snapshot, told};
+use crate::e2e_repository::{Random, Repo, observed, reported, snapshot, told};
 
 /// Instants in a run, from its seed; as parts of the time that a run takes which nobody kills. On a busy machine some
 /// runs end before their instant: as many kills as a test promises there are all the same.
@@ -62,7 +62,7 @@ fn timed(command: &mut Command) -> (Duration, Run) {
 }
 
 fn backup_command(repo: &Repo, file: &PathBuf) -> Command {
-    crate::set_modified_now(file);
+    crate::e2e_repository::set_modified_now(file);
     let mut command = repo.command(["backup", "--cluster", "prod", "-w", "json", "--from-file"]);
     command.arg(file);
     command
@@ -209,7 +209,7 @@ fn a_second_backup_is_refused_while_the_first_runs_and_waits_for_it_if_told() {
 
     // The run is known of once its claim names it; until then, and only then, the second one may be first.
     let writes = || {
-        let claims = crate::files(&folder.path().join("repo/prod/writer"));
+        let claims = crate::e2e_repository::files(&folder.path().join("repo/prod/writer"));
         let claim = std::fs::read_to_string(claims.last()?).unwrap_or_default();
         let is_its = claim.contains(&format!("\"pid\": {}", slow.id()));
         (is_its && claim.contains("\"run\"")).then_some(())

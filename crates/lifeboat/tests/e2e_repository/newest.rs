@@ -2,7 +2,7 @@
 
 use testbed::fixtures::fixture;
 
-use crate::{Repo, reported, snapshot, text};
+use crate::e2e_repository::{Repo, reported, snapshot, text};
 
 #[test]
 fn old_data_that_are_saved_late_are_neither_restored_nor_do_they_push_out_newer_ones() {

@@ -6,7 +6,7 @@ use serde_json::json;
 use testbed::MockStore;
 use testbed::fixtures::fixture;
 
-use crate::{Repo, observed, snapshot, text};
+use crate::e2e_repository::{Repo, observed, snapshot, text};
 
 /// Goal: shares and mounts of object stores take backups, and where two machines could overwrite each other, that is said.
 /// Method: strace fails the calls that such a file system lacks.

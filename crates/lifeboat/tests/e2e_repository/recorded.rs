@@ -1,6 +1,6 @@
 //! History that a capture has recorded, in `export`, `log`, `list`, `copy` and `rekey`.
 
-use crate::{Keys, Repo, files, observed, text};
+use crate::e2e_repository::{Keys, Repo, files, observed, text};
 use repository::history::{SegmentName, read_blocks};
 use snapshot::{DigestRule, Sha256Digest, Snapshot};
 use std::{

@@ -2,8 +2,8 @@
 
 use testbed::{Cluster, Etcd, HashKv, KeyValue, Rclone, Run, S3, Security};
 
-use crate::keys::Keys;
-use crate::{Repo, observed, reported, text};
+use crate::e2e_repository::keys::Keys;
+use crate::e2e_repository::{Repo, observed, reported, text};
 
 /// What must be the same before and after.
 #[derive(Debug, PartialEq)]
@@ -141,8 +141,8 @@ fn backups_that_are_copied_restore_from_their_new_place() {
     let s3 = S3::start();
     let from = Repo::folder(&folder.path().join("repo"));
     let to = Repo::in_s3(&s3, "archive");
-    from.backup(&crate::snapshot()).ok();
-    from.backup(&crate::snapshot()).ok();
+    from.backup(&crate::e2e_repository::snapshot()).ok();
+    from.backup(&crate::e2e_repository::snapshot()).ok();
     let copy = || {
         observed(from.command(["copy", "--all", "--to", &to.url]).envs(to.env.iter().cloned())).ok()
     };
@@ -158,10 +158,10 @@ fn backups_that_are_copied_restore_from_their_new_place() {
 fn a_pin_holds_a_backup_that_the_policy_would_let_go() {
     let folder = tempfile::tempdir().unwrap();
     let repo = Repo::folder(&folder.path().join("repo"));
-    let oldest = reported(&repo.backup(&crate::snapshot()).ok()).remove(0);
+    let oldest = reported(&repo.backup(&crate::e2e_repository::snapshot()).ok()).remove(0);
     repo.run(["keep", &oldest, "--as", "before-upgrade", "--note", "3.4 to 3.5"]).ok();
-    repo.backup(&crate::snapshot()).ok();
-    let newest = reported(&repo.backup(&crate::snapshot()).ok()).remove(0);
+    repo.backup(&crate::e2e_repository::snapshot()).ok();
+    let newest = reported(&repo.backup(&crate::e2e_repository::snapshot()).ok()).remove(0);
     repo.run(["prune", "--keep-last", "1"]).ok();
     assert_eq!(repo.verify_all(), [newest.clone(), oldest]);
     repo.run(["keep", "--remove", "before-upgrade"]).ok();
@@ -176,9 +176,9 @@ fn the_name_of_a_pin_selects_its_backup() {
     let pinned =
         reported(&repo.backup(&testbed::fixtures::fixture("3.5.30/base.db")).ok()).remove(0);
     repo.run(["keep", "latest", "--as", "before-upgrade"]).ok();
-    let latest = reported(&repo.backup(&crate::snapshot()).ok()).remove(0);
+    let latest = reported(&repo.backup(&crate::e2e_repository::snapshot()).ok()).remove(0);
     let data = folder.path().join("data");
-    let restore = ["restore", "--data-dir", crate::text(&data), "--plan", "--at"];
+    let restore = ["restore", "--data-dir", crate::e2e_repository::text(&data), "--plan", "--at"];
     for command in [&restore[..], &["show"], &["verify"]] {
         let run = repo.run(command.iter().chain(&["before-upgrade"])).ok();
         assert!(run.stdout.contains(&pinned), "{run}");

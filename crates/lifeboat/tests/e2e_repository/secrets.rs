@@ -5,8 +5,8 @@ use std::process::Stdio;
 
 use testbed::{Cluster, Etcd, Fault, FaultProxy, Identity, S3, Security, until};
 
-use crate::keys::Keys;
-use crate::{Repo, assert_holds_no_secret, files, observed, snapshot};
+use crate::e2e_repository::keys::Keys;
+use crate::e2e_repository::{Repo, assert_holds_no_secret, files, observed, snapshot};
 
 /// The password of the user `root` in etcd.
 pub(crate) const PASSWORD: &str = "etcd-password-91c6e03b5d";
@@ -88,7 +88,7 @@ fn a_secret_in_a_url_is_refused_and_not_repeated() {
     ] {
         for arguments in [&["list"][..], &["backup", "--cluster", "prod"]] {
             // By its variable, as `observed` refuses to give a secret as an argument.
-            let mut command = crate::lifeboat().command(arguments);
+            let mut command = crate::e2e_repository::lifeboat().command(arguments);
             let run = observed(command.env("LIFEBOAT_REPO", &url));
             assert!(matches!(run.code, Some(1 | 2)), "{run}");
             run.stderr_has(&["error: ", "help: "]);

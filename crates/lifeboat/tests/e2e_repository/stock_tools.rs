@@ -5,8 +5,8 @@ use std::process::Command;
 
 use testbed::{Cluster, Etcd, Run, S3, Security};
 
-use crate::keys::Keys;
-use crate::{Repo, observed, text};
+use crate::e2e_repository::keys::Keys;
+use crate::e2e_repository::{Repo, observed, text};
 
 /// Restores one member with the real tool of the cluster's version.
 fn restore_with_stock_tool(cluster: &Cluster, snapshot: &Path) {
@@ -62,9 +62,9 @@ fn stock_age_and_zstd_turn_an_object_into_a_file_that_the_stock_etcdutl_restores
 fn stock_zstd_turns_an_object_that_is_not_encrypted_into_the_file_that_was_stored() {
     let folder = tempfile::tempdir().unwrap();
     let repo = Repo::folder(&folder.path().join("repo"));
-    repo.backup(&crate::snapshot()).ok();
-    let objects = crate::files(folder.path());
+    repo.backup(&crate::e2e_repository::snapshot()).ok();
+    let objects = crate::e2e_repository::files(folder.path());
     let object = objects.iter().find(|path| path.ends_with("db.zst")).unwrap();
     let plain = Run::of(Command::new("zstd").args(["-q", "-d", "-c"]).arg(object)).ok();
-    assert!(plain.stdout_bytes == std::fs::read(crate::snapshot()).unwrap());
+    assert!(plain.stdout_bytes == std::fs::read(crate::e2e_repository::snapshot()).unwrap());
 }

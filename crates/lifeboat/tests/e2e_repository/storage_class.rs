@@ -4,7 +4,7 @@ use std::process::Command;
 
 use testbed::{Emulator, Identity, Run, S3};
 
-use crate::{Repo, snapshot};
+use crate::e2e_repository::{Repo, snapshot};
 
 #[test]
 fn s3_keeps_small_objects_in_the_default_class() {

@@ -2,7 +2,7 @@
 
 use testbed::{Certificates, Tool};
 
-use crate::{Daemon, Settings, lifeboat, minutes_ago, text};
+use crate::e2e_serve::{Daemon, Settings, lifeboat, minutes_ago, text};
 
 const TOKEN: &str = "bearer-token-0b7d51a9c4";
 

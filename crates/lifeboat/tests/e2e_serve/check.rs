@@ -5,7 +5,7 @@ use std::process::Command;
 
 use testbed::{Cluster, Etcd, Run, Security};
 
-use crate::{Daemon, Settings, lifeboat, text};
+use crate::e2e_serve::{Daemon, Settings, lifeboat, text};
 
 const RECIPIENT: &str = "age1zvkyg2lqzraa2lnjvqej32nkuu0ues2s82hzrye869xeexvn73equnujwj";
 

@@ -2,7 +2,7 @@
 
 use testbed::{Cluster, Etcd, Security, until};
 
-use crate::{Daemon, Settings, minutes_ago, text};
+use crate::e2e_serve::{Daemon, Settings, minutes_ago, text};
 
 const LOCK: &str = "6c696665626f6174";
 

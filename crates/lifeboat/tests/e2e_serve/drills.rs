@@ -2,7 +2,7 @@
 
 use testbed::{Cluster, Etcd, Security, until};
 
-use crate::{Daemon, Settings, lifeboat, minutes_ago, text};
+use crate::e2e_serve::{Daemon, Settings, lifeboat, minutes_ago, text};
 
 #[test]
 fn a_drill_that_cannot_run_fails_and_passes_once_its_settings_are_corrected() {

@@ -5,7 +5,7 @@ use std::process::Command;
 use jiff::Timestamp;
 use testbed::{Cluster, Etcd, Security, until};
 
-use crate::{Daemon, Settings, listed, minutes_ago, text};
+use crate::e2e_serve::{Daemon, Settings, listed, minutes_ago, text};
 
 const CLUSTERS: usize = 24;
 

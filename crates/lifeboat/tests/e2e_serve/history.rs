@@ -2,7 +2,7 @@
 
 use testbed::{Cluster, Etcd, Security, until};
 
-use crate::{Daemon, Settings, lifeboat, minutes_ago, text};
+use crate::e2e_serve::{Daemon, Settings, lifeboat, minutes_ago, text};
 
 fn yaml(cluster: &Cluster, cron: &str, more: &str) -> String {
     format!(

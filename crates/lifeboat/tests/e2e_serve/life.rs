@@ -5,7 +5,7 @@ use std::process::{Command, Stdio};
 
 use testbed::{Cluster, Etcd, S3, Security};
 
-use crate::{ADMIN, Daemon, Settings, listed, minutes_ago, text};
+use crate::e2e_serve::{ADMIN, Daemon, Settings, listed, minutes_ago, text};
 
 fn two_places(cluster: &Cluster, s3: &S3, cron: &str, more: &str) -> String {
     format!(

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use testbed::{Cluster, Etcd, Fault, FaultProxy, S3, Security, until};
 
-use crate::{ADMIN, Daemon, Settings, listed, minutes_ago};
+use crate::e2e_serve::{ADMIN, Daemon, Settings, listed, minutes_ago};
 
 const CLUSTERS: usize = 6;
 

@@ -4,7 +4,7 @@ use serde_json::Value;
 use std::{fs, process::Command};
 use testbed::{Cluster, Etcd, Run, Security, Tool, until};
 
-use crate::{Daemon, Settings, lifeboat, listed, minutes_ago, text};
+use crate::e2e_serve::{Daemon, Settings, lifeboat, listed, minutes_ago, text};
 
 const PLACE: &str = r#"cluster="c",repository="disk""#;
 

@@ -5,8 +5,8 @@ use std::process::{Command, Stdio};
 
 use testbed::{Cluster, Etcd, Identity, Run, S3, Security, until};
 
-use crate::told::Webhook;
-use crate::{ADMIN, Daemon, Settings, minutes_ago, text};
+use crate::e2e_serve::told::Webhook;
+use crate::e2e_serve::{ADMIN, Daemon, Settings, minutes_ago, text};
 
 const PASSWORD: &str = "etcd-password-91c6e03b5d";
 const TOKEN: &str = "bearer-token-0b7d51a9c4";

@@ -3,7 +3,7 @@
 use serde_json::json;
 use testbed::{Cluster, Etcd, Security, until};
 
-use crate::{Daemon, Settings, lifeboat, minutes_ago, text};
+use crate::e2e_serve::{Daemon, Settings, lifeboat, minutes_ago, text};
 
 #[test]
 fn status_follows_a_cluster_from_no_backup_to_protected_stale_and_damaged() {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use testbed::{Cluster, Etcd, Fault, FaultProxy, Identity, Run, S3, Security, until};
 
-use crate::{ADMIN, Daemon, Settings, lifeboat, listed, minutes_ago};
+use crate::e2e_serve::{ADMIN, Daemon, Settings, lifeboat, listed, minutes_ago};
 
 /// One way to stop a daemon. Each has its own prefix in the store, as all are tried at once.
 #[derive(Clone, Copy)]

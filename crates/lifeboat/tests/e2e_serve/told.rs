@@ -7,7 +7,7 @@ use std::thread;
 
 use testbed::{Cluster, Etcd, Security, until};
 
-use crate::{Daemon, Settings, listed, minutes_ago, text};
+use crate::e2e_serve::{Daemon, Settings, listed, minutes_ago, text};
 
 /// A receiver of webhooks, which keeps whole requests.
 pub(crate) struct Webhook {

@@ -5,7 +5,7 @@ use std::fs;
 use serde_json::Value;
 use testbed::{Cluster, Etcd, Security, until};
 
-use crate::{Daemon, Settings, listed, minutes_ago, text};
+use crate::e2e_serve::{Daemon, Settings, listed, minutes_ago, text};
 
 /// Nobody has the private key.
 const RECIPIENT: &str = "age1n4ea3th5z73z96erdg05tc5sw0gq6es2zja9k20dcfhrshwxrqmszn4m8s";

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use testbed::{Cluster, Etcd, EtcdOnHosts, Hosts, Run, Security, Workload, until};
 
-use crate::{Daemon, Settings, lifeboat, listed, minutes_ago, text};
+use crate::e2e_serve::{Daemon, Settings, lifeboat, listed, minutes_ago, text};
 
 const RELEASE: &str = "rm -rf snap";
 

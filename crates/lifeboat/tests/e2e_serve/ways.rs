@@ -4,7 +4,7 @@ use std::net::TcpListener;
 
 use testbed::{Cluster, Etcd, Security, until};
 
-use crate::{Daemon, Settings, listed, minutes_ago, text};
+use crate::e2e_serve::{Daemon, Settings, listed, minutes_ago, text};
 
 fn yaml(cluster: &Cluster, silent: &str, cron: &str) -> String {
     format!(

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, thread::sleep, time::Duration};
 use serde_json::{Value, json};
 use testbed::until;
 
-use crate::{shop::items, world::World};
+use crate::e2e_undelete::{shop::items, world::World};
 
 const KINDS: &str = "ns,crd,pv,clusterrole,clusterrolebinding,role,rolebinding,sa,secret,cm,svc,\
     endpoints,networkpolicy,quota,deploy,rs,sts,pvc,widgets";

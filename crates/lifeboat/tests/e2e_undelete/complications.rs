@@ -3,7 +3,7 @@
 use serde_json::json;
 use testbed::{Port, Run, until};
 
-use crate::world::World;
+use crate::e2e_undelete::world::World;
 
 #[test]
 fn complications_are_resolved_or_reported() {

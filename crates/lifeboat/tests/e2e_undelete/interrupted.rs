@@ -13,7 +13,7 @@ use std::{
 use serde_json::json;
 use testbed::{ControlPlane, Fault, FaultProxy, Port, Run, from_environment, until};
 
-use crate::shop::Shop;
+use crate::e2e_undelete::shop::Shop;
 
 /// A process that is killed with SIGKILL when this value is dropped.
 pub(crate) struct Killed(Child);

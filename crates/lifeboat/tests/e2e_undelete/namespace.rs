@@ -2,7 +2,7 @@
 
 use testbed::{ControlPlane, Run};
 
-use crate::shop::{Shop, items};
+use crate::e2e_undelete::shop::{Shop, items};
 
 #[test]
 #[ignore = "exhaustive: runs in ./test release"]

@@ -3,7 +3,7 @@
 use serde_json::Value;
 use testbed::{ControlPlane, Port, Run, Tool, fixtures::fixture};
 
-use crate::shop::{Shop, items};
+use crate::e2e_undelete::shop::{Shop, items};
 
 const SQUATTER: &str = "{apiVersion: v1, kind: Service, metadata: {name: squatter, namespace: \
     default}, spec: {type: NodePort, ports: [{port: 80, nodePort: 30080}]}}";

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use testbed::{Run, until};
 
-use crate::{shop::items, world::World};
+use crate::e2e_undelete::{shop::items, world::World};
 
 #[test]
 fn bad_changes_are_undone() {

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, env, thread::sleep, time::Duration};
 
 use serde_json::{Value, json};
 
-use crate::{
+use crate::e2e_undelete::{
     shop::items,
     undo::{config_map, deployment, secret},
     world::World,

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use testbed::{ControlPlane, Run, Tool, from_environment, until};
 
-use crate::{interrupted::Killed, shop::items};
+use crate::e2e_undelete::{interrupted::Killed, shop::items};
 
 pub(crate) struct World {
     _capture: Killed,

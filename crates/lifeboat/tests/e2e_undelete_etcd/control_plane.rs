@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use testbed::{ControlPlane, until};
 
-use crate::Target;
+use crate::e2e_undelete_etcd::Target;
 
 const CRD: &str = "
 apiVersion: apiextensions.k8s.io/v1

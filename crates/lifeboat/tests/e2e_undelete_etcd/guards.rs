@@ -8,7 +8,7 @@ use source::KeyView;
 use testbed::Cluster;
 use undelete::{Action, Plan, RawUndelete, SourcePoint, State};
 
-use crate::{Target, skipped};
+use crate::e2e_undelete_etcd::{Target, skipped};
 
 const MARK: &str = "2026-11-22T10:00:00Z";
 

@@ -2,7 +2,7 @@
 
 use testbed::{Cluster, Etcd, Security};
 
-use crate::{Target, skipped};
+use crate::e2e_undelete_etcd::{Target, skipped};
 
 #[test]
 fn missing_keys_are_created_and_existing_ones_are_kept() {

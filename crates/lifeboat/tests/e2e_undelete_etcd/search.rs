@@ -5,7 +5,7 @@ use std::{path::Path, process::Command};
 use serde_json::Value;
 use testbed::{Cluster, Run};
 
-use crate::Target;
+use crate::e2e_undelete_etcd::Target;
 
 const REPOSITORY: &str = "--repo repo --cluster prod";
 

@@ -1,6 +1,6 @@
 //! `--cache-dir`.
 
-use crate::lifeboat;
+use crate::inspect::lifeboat;
 use std::{
     fs::{self, File, Permissions},
     os::unix::fs::{FileExt, PermissionsExt},

@@ -1,6 +1,6 @@
 //! `lifeboat diff` on snapshots of real API servers.
 
-use crate::{json_lines, lifeboat, on_fixture};
+use crate::inspect::{json_lines, lifeboat, on_fixture};
 use serde_json::Value;
 use std::collections::BTreeMap;
 

@@ -1,6 +1,6 @@
 //! Versions and deletions in files. Tests with history are in `e2e/capture/past.rs`.
 
-use crate::{json_lines, lifeboat, on_fixture};
+use crate::inspect::{json_lines, lifeboat, on_fixture};
 use std::collections::BTreeSet;
 
 #[test]

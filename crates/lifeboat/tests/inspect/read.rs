@@ -1,6 +1,6 @@
 //! `inspect ls`, `get`, `dump` and `size`.
 
-use crate::{json_lines, lifeboat, on_fixture, served_objects};
+use crate::inspect::{json_lines, lifeboat, on_fixture, served_objects};
 use base64::{Engine, prelude::BASE64_STANDARD};
 use serde_json::Value;
 use testbed::fixtures::{ReadResult, expected};

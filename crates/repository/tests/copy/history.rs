@@ -1,9 +1,7 @@
 //! History that is copied or encrypted anew, beside merges, and cut at every operation.
 
-use crate::{
-    listing_common::{Place, days_ago, now, place},
-    options,
-};
+use crate::copy::options;
+use crate::listing_common::{Place, days_ago, now, place};
 use age::secrecy::ExposeSecret;
 use codec::{Encoding, Identities};
 use jiff::Timestamp;

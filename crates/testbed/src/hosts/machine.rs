@@ -281,6 +281,10 @@ impl Host {
             command.arg(format!("--bind-ro={}:{there}", here.display()));
         }
         command.arg(format!("--bind-ro={}:{BUILD_DIRECTORY}", build_directory().display()));
+        // ./test sets these to make Go programs cheaper.
+        for name in ["GOGC", "GOMAXPROCS"] {
+            command.args(std::env::var(name).map(|value| format!("systemd.setenv={name}={value}")));
+        }
         command
     }
 

@@ -73,7 +73,7 @@ pub(super) fn take_store_away(cluster: &Cluster, meanwhile: impl FnOnce()) {
 }
 
 fn list_spool(cluster: &Cluster) -> Vec<PathBuf> {
-    let spool = crate::listing(cluster.folder())
+    let spool = crate::e2e::listing(cluster.folder())
         .into_iter()
         .find(|name| name.starts_with("lifeboat-history-"))
         .unwrap();

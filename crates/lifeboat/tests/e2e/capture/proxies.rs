@@ -1,7 +1,7 @@
 //! Endpoints that are not members: `etcd grpc-proxy`, `etcd gateway` and kine.
 
 use super::{RunningCapture, read_status, run};
-use crate::lifeboat;
+use crate::e2e::lifeboat;
 use etcd_live::{ConnectOptions, Connection, Connector, LiveError, WatchBatch};
 use serde_json::{Value, json};
 use std::path::Path;

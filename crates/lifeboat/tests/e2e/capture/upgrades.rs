@@ -67,7 +67,7 @@ fn a_rolling_upgrade_from_3_4_to_3_7_harms_no_member_and_loses_no_revision() {
 fn an_operator_restore_of_a_point_after_an_upgrade_has_the_new_version() {
     let mut cluster = Cluster::builder(Etcd::V3_5).members(1).security(Security::Plain).start();
     RunningCapture::start(&cluster, "--segment-age 1s").wait_until_stored(&cluster, 1);
-    let base = crate::listing(&cluster.folder().join("repo/prod/snapshots")).remove(0);
+    let base = crate::e2e::listing(&cluster.folder().join("repo/prod/snapshots")).remove(0);
     upgrade(&mut cluster, 0, Etcd::V3_6);
     wait_for_cluster_version(&cluster, Etcd::V3_6);
     cluster.put("key", "upgraded");

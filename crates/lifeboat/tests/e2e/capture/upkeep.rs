@@ -51,12 +51,12 @@ fn a_base_built_from_history_has_the_current_members_version_and_alarms() {
 
         // The capture creates a base of its own. Without that one, only history knows the changes.
         let bases = cluster.folder().join("repo/prod/snapshots");
-        let first = crate::listing(&bases);
+        let first = crate::e2e::listing(&bases);
         let capture = RunningCapture::start(&cluster, "--segment-age 1s");
         capture.wait_for_line("the members or the etcd version have changed");
         capture.wait_until_stored(&cluster, cluster.revision());
         capture.stop();
-        for name in crate::listing(&bases).iter().filter(|name| !first.contains(name)) {
+        for name in crate::e2e::listing(&bases).iter().filter(|name| !first.contains(name)) {
             std::fs::remove_dir_all(bases.join(name)).unwrap();
         }
         // The restore fails if its dry run has created anything.

@@ -7,7 +7,7 @@ use super::{
     run_seed,
     site::{Site, run_lifeboat},
 };
-use crate::run_seeds;
+use crate::e2e_model::run_seeds;
 use std::fs;
 use testbed::{Identity, MockStore, Run, S3, SplitMix};
 

@@ -1,6 +1,6 @@
 //! The hosts, their etcd and their Lifeboat, and a record of the data that the cluster has had.
 
-use crate::{Setup, clock::Clock};
+use crate::e2e_model::{Setup, clock::Clock};
 use jiff::Timestamp;
 use serde_json::Value;
 use std::{cell::RefCell, fmt::Write, fs};

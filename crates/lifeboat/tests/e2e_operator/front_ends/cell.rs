@@ -4,7 +4,7 @@ use super::{
     fixtures::Fixtures,
     process::{Background, Daemon, http_get, lifeboat},
 };
-use crate::{
+use crate::e2e_operator::{
     schedules::{run_now, schedule},
     world::{World, backup_of},
 };

@@ -1,7 +1,7 @@
 //! The repositories of the rows. Each has the cluster `prod`, from the same etcd.
 
 use super::process::{Background, copy_tree, lifeboat, wait_for_history};
-use crate::world::plain;
+use crate::e2e_operator::world::plain;
 use age::{secrecy::ExposeSecret, x25519::Identity};
 use jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};

@@ -4,7 +4,7 @@ use super::{
     cell::Cell,
     process::{Background, wait_for_history},
 };
-use crate::pods;
+use crate::e2e_operator::pods;
 use jiff::Timestamp;
 use operator::conditions;
 use serde_json::{Value, json};

@@ -4,7 +4,7 @@ use super::{
     cell::Cell,
     process::{PROGRAM, between, lifeboat},
 };
-use crate::{pods, restores::wait_for_phase};
+use crate::e2e_operator::{pods, restores::wait_for_phase};
 use operator::api::{EtcdRestore, RestorePhase};
 use serde_json::{Value, json};
 use snapshot::Snapshot;

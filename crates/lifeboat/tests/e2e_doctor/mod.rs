@@ -1,8 +1,6 @@
 //! `lifeboat doctor` on real etcd: each test causes a fault, and runs the cure that doctor prints.
 //! The rules are tested as tables in the `doctor` crate.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 mod capacity;
 mod certificates;
 mod cluster;

@@ -3,8 +3,6 @@
 //! Each test has hosts of its own ([`testbed::Hosts`]), a cluster on them with stand-ins of Kubernetes' units, and a
 //! backup. Needs root, and what `tools/install.sh test` brings; `./test e2e` runs all of it.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 mod command;
 mod cures;
 mod disks;

@@ -1,7 +1,5 @@
 //! The commands that look inside a backup, on snapshots of real API servers and of plain etcd.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 mod cache;
 mod diff;
 mod encryption;

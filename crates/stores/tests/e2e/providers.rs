@@ -2,7 +2,7 @@
 
 use crate::{
     common::{conforms, content, paths, read_all, write_all},
-    open, text,
+    e2e::{open, text},
 };
 use serde_json::json;
 use stores::FreedBytes;

@@ -3,8 +3,6 @@
 //! A row is a query in the syntax of the command line, and its result or its error. Results omit
 //! the prefix `/registry/`.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 mod diff;
 mod past;
 mod select;

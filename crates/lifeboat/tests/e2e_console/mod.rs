@@ -1,7 +1,5 @@
 //! `console` on repositories of real clusters, over HTTP and in Chromium.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 mod access;
 mod browser;
 mod pages;

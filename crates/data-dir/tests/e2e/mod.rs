@@ -1,7 +1,5 @@
 //! Data directories of real servers, torn as a power cut tears them, against what those servers had said.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 mod disagreements;
 mod history;
 mod power_cuts;

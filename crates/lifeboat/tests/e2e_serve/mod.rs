@@ -3,8 +3,6 @@
 //! Slots are not waited for: a schedule that names one minute of the past is due at start, and new settings with a
 //! later such minute make the next slot due at once. Needs the servers that `tools/install.sh test` brings.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 mod access;
 mod check;
 mod defragment;

@@ -3,8 +3,6 @@
 //! Every run of the tool goes through [`Repo`] or [`observed`], which look for secrets in all that it says.
 //! Needs the servers that `tools/install.sh test` brings; `./test e2e` runs all of it.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 mod ahead;
 mod chains;
 mod configured;

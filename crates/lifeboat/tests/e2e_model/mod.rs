@@ -2,10 +2,8 @@
 //!
 //! Each seed runs a random sequence of writes, faults and maintenance (`steps`), records what the
 //! cluster had (`model`), and asks the `lifeboat` binary for points of every kind (`queries`). A
-//! result must be correct, carry a warning, or be refused (`verdict`). See CONTRIBUTING.md for how
+//! result must be correct, carry a warning, or be refused (`verdict`). See README.md for how
 //! to run more seeds. `losses` follows a loss of data in the same world. `promise` is a second model, of the protection verdict.
-
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod clock;
 mod etcd;

@@ -2,8 +2,6 @@
 //!
 //! Needs the servers that `tools/install.sh test` brings.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 mod backups;
 mod capture_pods;
 mod checks;

@@ -2,8 +2,6 @@
 //!
 //! Needs the servers that `tools/install.sh test` brings; `./test e2e` runs all of it.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 mod auth;
 mod bad_input;
 mod capture;

@@ -1,7 +1,5 @@
 //! `undelete --raw` and `--stuck` against real servers.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 mod control_plane;
 mod guards;
 mod plain;

@@ -1,7 +1,5 @@
 //! `drill` against real servers.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 mod failing;
 mod isolation;
 mod kubernetes;

@@ -1,7 +1,6 @@
 //! `lifeboat undelete` and `undo` against a real kube-apiserver and kube-controller-manager.
 
 #![cfg(feature = "operator")]
-#![allow(clippy::unwrap_used, reason = "tests")]
 
 mod accidents;
 mod complications;

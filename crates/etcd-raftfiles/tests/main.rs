@@ -1,0 +1,8 @@
+//! The integration tests of this crate, as one binary.
+
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+mod common;
+mod damage;
+mod killed;
+mod restored;

@@ -1,0 +1,6 @@
+//! The integration tests of this crate, as one binary.
+
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+mod catalog;
+mod decoder;

@@ -1,0 +1,14 @@
+//! The integration tests of this crate, as one binary.
+
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+#[cfg(feature = "e2e")]
+mod e2e;
+#[cfg(feature = "e2e")]
+mod e2e_fault_proxy;
+#[cfg(feature = "e2e")]
+mod e2e_hosts;
+#[cfg(feature = "e2e")]
+mod e2e_stores;
+mod layers;
+mod tidy;
