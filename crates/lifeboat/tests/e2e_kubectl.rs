@@ -80,6 +80,7 @@ fn words(text: &str) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "exhaustive: runs in ./test release"]
 fn every_object_is_listed_in_pages_and_every_kind_is_described() {
     for release in ["1.20", "1.37"] {
         let truth = fs::File::open(fixture(&format!("kubernetes/{release}/truth.jsonl.zst")));

@@ -283,6 +283,7 @@ fn a_cluster_that_began_anew_is_recovered_and_none_is_replaced_from_it() {
 /// Goal: the host gathers all files that say how etcd is started, wherever they are, and runs none of them. Method: one host has each
 /// form in turn, with its data in `/srv/data` and a member of the expected name.
 #[test]
+#[ignore = "exhaustive: runs in ./test release"]
 fn etcd_is_found_by_what_is_started_whatever_its_files_are_called() {
     const UNIT: &str = "/etc/systemd/system/store.service";
     let hosts = Hosts::start(1);

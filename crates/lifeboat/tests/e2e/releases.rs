@@ -43,6 +43,7 @@ fn without_times(text: &str) -> String {
 }
 
 #[test]
+#[ignore = "exhaustive: runs in ./test release"]
 fn every_release_is_answered_for_in_its_own_columns_and_fields() {
     let folder = tempfile::tempdir().unwrap();
     let etcdctl = lifeboat().linked_as("etcdctl", folder.path());

@@ -74,6 +74,7 @@ fn a_running_outlier_is_replaced_and_the_alarm_is_disarmed() {
 }
 
 #[test]
+#[ignore = "exhaustive: runs in ./test release"]
 fn a_stopped_outlier_is_replaced_by_a_run_that_is_resumed() {
     let scene = start_with_alarm(Etcd::V3_7);
     scene.stop(2);

@@ -227,6 +227,7 @@ async fn the_operator_captures_when_no_pod_starts_or_the_deployment_is_rejected(
 }
 
 #[tokio::test]
+#[ignore = "exhaustive: runs in ./test release"]
 async fn the_operator_captures_without_the_permissions_and_into_its_own_directories() {
     let world = World::ready_alone().await;
     let role = world.kubectl(&["get", "clusterrole", "lifeboat-operator", "-o", "json"]);

@@ -234,6 +234,7 @@ async fn in_an_interval_files_are_made_and_the_oldest_go_those_of_the_other_oper
 }
 
 #[tokio::test]
+#[ignore = "exhaustive: runs in ./test release"]
 async fn what_is_wrong_with_an_object_is_named_with_its_field_and_what_to_do() {
     let world = world().await;
     let cluster = plain(Etcd::V3_4);

@@ -9,6 +9,7 @@ use std::{collections::HashSet, sync::atomic::Ordering};
 use testbed::Etcd;
 
 #[tokio::test]
+#[ignore = "exhaustive: runs in ./test release"]
 async fn without_its_kinds_the_operator_says_what_to_apply() {
     let world = World::new().await;
     let mut operator = world.start_operator("a");
@@ -18,6 +19,7 @@ async fn without_its_kinds_the_operator_says_what_to_apply() {
 }
 
 #[tokio::test]
+#[ignore = "exhaustive: runs in ./test release"]
 async fn an_operator_that_may_not_watch_is_not_ready_and_says_once_which_right_it_lacks() {
     let world = World::new().await;
     world.install_kinds().await;

@@ -21,6 +21,7 @@ async fn ask(world: &mut World, namespace: &str, endpoints: &str) {
 }
 
 #[tokio::test]
+#[ignore = "exhaustive: runs in ./test release"]
 async fn an_operator_watches_the_namespaces_that_it_is_told_or_all() {
     let mut world = World::ready_alone().await;
     let cluster = plain(Etcd::V3_7);

@@ -82,6 +82,7 @@ fn k3s_returns_to_before_a_token_rotation_and_onto_blank_hosts() {
 }
 
 #[test]
+#[ignore = "exhaustive: runs in ./test release"]
 fn k3s_offers_and_restores_the_data_of_a_survivor() {
     let (cluster, site) = start_servers();
     site.on_all("systemctl stop lifeboat");

@@ -4,6 +4,7 @@ use crate::e2e_recover::{init::install, sheet::Site};
 use testbed::{Etcd, EtcdOnHosts, Host, Hosts, Security, UnitStyle};
 
 #[test]
+#[ignore = "exhaustive: runs in ./test release"]
 fn new_host_takes_the_place_of_the_only_member() {
     let hosts = Hosts::start(1);
     let cluster = EtcdOnHosts::builder(Etcd::V3_6).start(&hosts);

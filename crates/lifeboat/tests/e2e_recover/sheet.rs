@@ -147,6 +147,7 @@ fn recover_each_disaster(count: u8, style: UnitStyle) {
 }
 
 #[test]
+#[ignore = "exhaustive: runs in ./test release"]
 fn sheet_recovers_one_member_from_each_disaster() {
     recover_each_disaster(1, UnitStyle::ConfigFile);
 }
@@ -193,6 +194,7 @@ fn sheet_replaces_the_files_of_a_reinstalled_host() {
 }
 
 #[test]
+#[ignore = "exhaustive: runs in ./test release"]
 fn sheet_needs_the_etcd_password_only_to_verify_and_to_resume_backups() {
     let hosts = Hosts::start(1);
     let cluster =

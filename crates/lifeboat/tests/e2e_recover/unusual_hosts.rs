@@ -79,6 +79,7 @@ fn the_printed_script_recovers_a_host_without_lifeboat_by_tools_outside_of_sudos
 }
 
 #[test]
+#[ignore = "exhaustive: runs in ./test release"]
 fn doctor_works_with_busybox_and_noexec_and_leaves_nothing_even_if_killed() {
     let scene = lose_member_on_busybox();
     let host = &scene.hosts[0];

@@ -8,6 +8,7 @@ use testbed::S3;
 const BACKUPS: usize = 100;
 
 #[test]
+#[ignore = "exhaustive: runs in ./test release"]
 fn copy_and_backup_write_the_index() {
     let (folder, s3) = (tempfile::tempdir().unwrap(), S3::start());
     let (local, remote) = (Repo::folder(folder.path()), Repo::in_s3(&s3, "etcd"));

@@ -95,6 +95,7 @@ fn verify(cluster: &Cluster) -> Value {
 }
 
 #[test]
+#[ignore = "exhaustive: runs in ./test release"]
 fn a_backup_compares_cached_hashes_and_computes_one_only_on_request() {
     let mut cluster = start_large(Etcd::V3_5, 3, &[]);
     let (log, hash_kv) = back_up(&cluster, "");
@@ -143,6 +144,7 @@ fn history_is_verified_by_compaction_hashes_up_to_the_last_compaction() {
 }
 
 #[test]
+#[ignore = "exhaustive: runs in ./test release"]
 fn without_metrics_the_previous_kubernetes_compaction_is_used_even_across_a_base() {
     let cluster = start_large(Etcd::V3_5, 1, &["--listen-client-http-urls=http://127.0.0.1:0"]);
     let capture = RunningCapture::start(&cluster, "--segment-age 1s --hash-every 1s");
@@ -181,6 +183,7 @@ fn a_compaction_that_empties_a_large_database_leaves_nothing_unverified() {
 }
 
 #[test]
+#[ignore = "exhaustive: runs in ./test release"]
 fn on_3_4_a_capture_warns_and_still_replays_compactions() {
     let cluster = start_large(Etcd::V3_4, 1, &[]);
     let capture = RunningCapture::start(&cluster, "--segment-age 1s --hash-every 1s");

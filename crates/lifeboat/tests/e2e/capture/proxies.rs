@@ -184,6 +184,7 @@ fn a_namespace_is_refused_where_keys_are_read() {
 }
 
 #[test]
+#[ignore = "exhaustive: runs in ./test release"]
 fn kine_is_recognised_and_a_member_of_that_name_is_not() {
     let cluster = Cluster::builder(Etcd::V3_5).members(1).security(Security::Plain).lay_out();
     let peer = cluster.peer_url(0);
