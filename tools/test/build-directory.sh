@@ -3,6 +3,7 @@
 #
 # Cargo compares modification times, and would take another checkout's newer build for this one's.
 # So each run records the digests and times of its files, and the next run corrects its own times.
+# Nothing else may build there during a run.
 
 CARGO_TARGET_DIR=$(realpath -m "${CARGO_TARGET_DIR:-$cache/target}")
 export CARGO_TARGET_DIR

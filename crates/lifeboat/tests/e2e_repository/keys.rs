@@ -54,7 +54,6 @@ impl Keys {
 }
 
 #[test]
-#[ignore = "exhaustive: runs in ./test release"]
 fn an_identity_that_a_passphrase_protects_opens_backups_and_without_it_says_what_is_missing() {
     let folder = tempfile::tempdir().unwrap();
     let keys = Keys::make_in(folder.path()).protected();

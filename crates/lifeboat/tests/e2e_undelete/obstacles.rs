@@ -56,7 +56,6 @@ fn wait_for_admission(shop: &Shop, exists: bool) {
 }
 
 #[test]
-#[ignore = "exhaustive: runs in ./test release"]
 fn rejected_objects_are_reported_and_a_second_run_completes_them() {
     let mut shop = Shop::create(ControlPlane::start());
     let port = Port::take();

@@ -95,7 +95,6 @@ fn verify(cluster: &Cluster) -> Value {
 }
 
 #[test]
-#[ignore = "exhaustive: runs in ./test release"]
 fn a_backup_compares_cached_hashes_and_computes_one_only_on_request() {
     let mut cluster = start_large(Etcd::V3_5, 3, &[]);
     let (log, hash_kv) = back_up(&cluster, "");
