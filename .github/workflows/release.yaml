@@ -40,8 +40,9 @@ jobs:
       - uses: actions/checkout@v4
         with: {persist-credentials: false}
       - id: list
-        shell: bash
-        run: ./test release --list | jq -Rnr '"parts=\([inputs])"' >>"$GITHUB_OUTPUT"
+        run: |
+          parts=$(./test release --list)
+          jq -Rnr '"parts=\([inputs])"' <<<"$parts" >>"$GITHUB_OUTPUT"
 
   # The parts that use the static binary get the one that will be published.
   test:
