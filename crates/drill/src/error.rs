@@ -127,6 +127,9 @@ impl From<HistoryError> for DrillError {
     fn from(error: HistoryError) -> Self {
         let is_damaged = |(_, reason): &(_, _)| !matches!(reason, UnfitReason::Unverified);
         let cause = match &error {
+            HistoryError::SeveralLines(lines) => {
+                return Self::explain(DrillCause::NoPoint, &error).with_message(lines.summarize());
+            }
             HistoryError::Find(FindError::Unreadable { .. }) => DrillCause::DamagedBackup,
             HistoryError::Find(FindError::NoneFit { skipped, .. })
                 if skipped.iter().any(is_damaged) =>

@@ -39,6 +39,7 @@ impl Drill {
             spool_dir: scratch.path().to_owned(),
             notices: record_notices(recorder.clone(), at.names_key()),
             keyring: keyring.transpose().map_err(explain)?,
+            is_for_viewing: false,
         };
         let (repository, cluster) = (self.repository.clone(), self.cluster.clone());
         let resolving =
@@ -126,6 +127,7 @@ impl Drill {
             spool_dir: scratch.path().to_owned(),
             notices: Notices::new(|_| {}),
             keyring: None,
+            is_for_viewing: true,
         };
         let (repository, cluster) = (self.repository.clone(), self.cluster.clone());
         let (at, identities) = (RestorePoint::Latest, || (self.identities)());

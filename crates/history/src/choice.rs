@@ -15,7 +15,8 @@ use repository::{
         HistoryCatalog, HistoryStatus, RevisionRange, Standing, Stretch, TimelineId, Verdict,
         find_latest,
     },
-    lineage::Loss,
+    lease::this_host,
+    lineage::{Loss, Losses, SeveralLines},
     listing::{FallenRevision, FoundBackup, ListedBackup, Listing, Target, UnfitReason},
 };
 use serde::{Deserialize, Serialize};
@@ -51,6 +52,11 @@ pub struct ChosenPoint {
     pub skipped: Vec<(BackupId, UnfitReason)>,
     /// Why the latest backup does not have the latest data, if that concerns this point.
     pub fallen: Option<FallenRevision>,
+    /// Set if `latest` was requested and is ambiguous. This is then the current data, which may be
+    /// shown, but must not be restored.
+    pub several_lines: Option<Box<SeveralLines>>,
+    /// Whether an open loss follows the point, so that later revisions are those of other data.
+    pub precedes_loss: bool,
     /// A loss before the point that may be a mass deletion.
     pub deletion: Option<Box<Loss>>,
     /// The backup to take if this one turns out to be damaged.
@@ -90,6 +96,8 @@ impl ChosenPoint {
             is_exact,
             skipped,
             fallen,
+            several_lines: None,
+            precedes_loss: false,
             deletion: None,
             next,
             highest: backup.manifest.etcd.revision,
@@ -194,11 +202,18 @@ impl HistoryAccess {
             Some(Target::Time(time)) => self.rank_timelines_at(catalog, time).await?,
             _ => Vec::new(),
         };
-        let losses = &losses;
+        let (losses, is_latest) = (&losses, *point == RestorePoint::Latest);
+        let find_lines =
+            || catalog.find_several_lines(listing, (&stretches, losses), Some(&this_host()), now);
+        let several_lines = is_latest.then(find_lines).flatten().map(Box::new);
         let from = Candidates { catalog, listing, stretches: &stretches, losses, ranked: &ranked };
         let mut chosen = match (&target, point) {
             (_, RestorePoint::Fixed(base, revision)) => {
                 self.choose_fixed(*base, *revision, listing, &stretches, now).await?
+            }
+            (Some(target), _) if several_lines.is_some() => {
+                let (stretches, losses) = (&catalog.list_stretches(listing), &Losses::default());
+                self.choose_nearest(target, &Candidates { stretches, losses, ..from }, now).await?
             }
             (Some(target), _) => self.choose_nearest(target, &from, now).await?,
             (None, _) => {
@@ -220,14 +235,17 @@ impl HistoryAccess {
         chosen.highest = listing.highest_revision.max(catalog.highest_revision());
         chosen.has_history = !catalog.timelines.is_empty();
         let base = &chosen.backup.manifest;
-        let loss = listing.find_loss_for(losses, base, *point == RestorePoint::Latest);
-        chosen.fallen = loss.or(chosen.fallen);
+        chosen.precedes_loss = losses.list_open().any(|loss| !loss.precedes(base));
+        chosen.fallen = listing.find_loss_for(losses, base, is_latest).or(chosen.fallen);
+        if several_lines.is_some() {
+            return Ok(ChosenPoint { several_lines, ..chosen });
+        }
         let uncertain = losses.list_open().filter(|loss| !loss.is_certain());
         let deletion = uncertain.chain(losses.list_deletions(base, now)).find(|loss| {
             loss.last_good_revision() < chosen.revision() && loss.before.time <= base.position()
         });
         chosen.deletion = deletion.cloned().map(Box::new);
-        if let Some(shared) = listing.find_shared_name(None) {
+        if let Some(shared) = listing.find_shared_name_with(&stretches, None) {
             let origin = chosen.backup.manifest.describe_origin();
             warn(format!(
                 "{shared}; this point is from {origin}. If that is the wrong one, select a backup by name"

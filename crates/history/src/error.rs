@@ -1,5 +1,9 @@
 use advice::{Advice, Explain, FailureKind, advise};
-use repository::{BackupId, ClusterName, history::RevisionRange, lineage::SharedName};
+use repository::{
+    BackupId, ClusterName,
+    history::RevisionRange,
+    lineage::{SeveralLines, SharedName},
+};
 use std::{io, path::PathBuf};
 use units::Revision;
 
@@ -32,6 +36,8 @@ pub enum HistoryError {
     TimelineGone { url: String, number: u32 },
     #[error("{0}, and the other cluster is recording its history under this name")]
     SharedName(SharedName),
+    #[error("{0}")]
+    SeveralLines(Box<SeveralLines>),
     #[error("cannot write to {}", dir.display())]
     Spool { dir: PathBuf, source: io::Error },
     #[error("cannot write the replayed database to a temporary file")]
@@ -114,6 +120,10 @@ impl HistoryError {
             Self::TimelineGone { .. } => (
                 FailureKind::Store,
                 advise!("find out what deleted the history; the capture starts a new timeline within five minutes"),
+            ),
+            Self::SeveralLines(_) => (
+                FailureKind::Refused,
+                advise!("run it again with one of these points; `lifeboat status` explains why there are several"),
             ),
             Self::SharedName(shared) => (FailureKind::Failed, shared.advice()),
             Self::Spool { .. } | Self::Build(_) => (

@@ -121,7 +121,8 @@ impl HistoryAccess {
         let (warn, warnings) = std::sync::mpsc::channel();
         let warn = |text| _ = warn.send(text);
         let chosen = self.choose_point_with_keys(point, keyring, Timestamp::now(), &warn).await?;
-        let warnings: Vec<_> = warnings.try_iter().collect();
+        let lines = chosen.several_lines.map(|lines| lines.summarize());
+        let warnings: Vec<_> = warnings.try_iter().chain(lines).collect();
         let Some(replay) = chosen.replay.filter(|_| chosen.is_exact) else {
             let what = [vec![format!("the point {point}")], warnings].concat().join("; ");
             return Err(HistoryError::NoSuchPoint { cluster: self.cluster.clone(), what });

@@ -45,7 +45,9 @@ impl HistoryAccess {
         let has_warning = AtomicBool::new(false);
         let warn = |_| has_warning.store(true, Ordering::Relaxed);
         let chosen = self.choose_from(point, None, (&catalog, listing), now, &warn).await;
-        let is_plain = |it: &ChosenPoint| it.is_exact && !has_warning.load(Ordering::Relaxed);
+        let is_plain = |it: &ChosenPoint| {
+            it.is_exact && it.several_lines.is_none() && !has_warning.load(Ordering::Relaxed)
+        };
         let Some(chosen) = chosen.ok().filter(is_plain) else { return Ok(None) };
         let base = &chosen.backup.manifest;
         let is_certain = match &chosen.replay {

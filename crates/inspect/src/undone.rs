@@ -279,7 +279,7 @@ impl<'a> UndoneSearch<'a> {
         let Some((connector, endpoints)) = &self.live else { return Ok(None) };
         let connection = timeout(CONNECT_TIMEOUT, self.connect(connector, endpoints)).await;
         let (connection, status) = connection.map_err(|_| "no response".to_owned())??;
-        if self.point.is_some_and(precedes_loss) {
+        if self.point.is_some_and(|point| point.chosen.precedes_loss) {
             return Err(
                 "it lost data after this point; all its current keys are replaced".to_owned()
             );
@@ -359,12 +359,6 @@ impl<'a> UndoneSearch<'a> {
             i128::from(live.raft_index) - index.map_or(self.revision.0.into(), i128::from);
         entries >= i128::from(live.header.revision.0 - self.revision.0)
     }
-}
-
-/// The revisions after a loss are those of other writes, so they do not show what has changed.
-fn precedes_loss(point: &RepositoryPoint) -> bool {
-    let reported = point.chosen.fallen.as_ref().and_then(|fallen| fallen.loss.as_ref());
-    reported.is_some_and(|it| !it.loss.precedes(&point.chosen.backup.manifest))
 }
 
 fn member_ids(backup: &Manifest) -> BTreeSet<MemberId> {

@@ -32,7 +32,6 @@ impl ChosenBackup {
                 (None, Some(chosen.backup.dated))
             }
         };
-        let loss = chosen.fallen.as_ref().and_then(|fallen| fallen.loss.as_deref());
         let members = manifest.etcd.members.iter();
         Self {
             from: point.access.repository.store().url().to_owned(),
@@ -50,7 +49,7 @@ impl ChosenBackup {
             recorded: chosen.has_history.then_some(chosen.highest),
             highest: Some(chosen.highest),
             is_before_point: !chosen.is_exact,
-            precedes_loss: loss.is_some_and(|it| !it.loss.precedes(manifest)),
+            precedes_loss: chosen.precedes_loss,
             ..Self::default()
         }
     }

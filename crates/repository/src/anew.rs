@@ -6,6 +6,9 @@
 //!
 //! A note confirms that the [losses](crate::lineage) up to that backup were intended. Its name has
 //! all that is needed, so it is never read, and it holds when the backup itself is gone.
+//!
+//! A note that ends with `.alone.json` confirms only the loss just before its backup. Earlier
+//! releases ignore it.
 
 use crate::{
     BackupId, ClusterName,
@@ -14,6 +17,8 @@ use crate::{
 };
 use jiff::Timestamp;
 use serde::Serialize;
+
+pub(crate) const ALONE_SUFFIX: &str = ".alone.json";
 
 #[derive(Serialize)]
 struct AnewNote {
@@ -37,14 +42,15 @@ impl Repository {
         };
         if found.fallen.as_ref().is_some_and(|fallen| fallen.loss.is_none())
             || listing.began_anew.contains(&id)
+            || listing.confirmed_alone.contains(&id)
             || listing.lineage.rollbacks.contains(&id)
-            || listing.find_shared_name(None).is_some()
         {
             return Ok(true);
         }
         let (manifest, history) = (&found.backup.manifest, self.history(&listing.cluster).await?);
-        let losses = history.losses(listing);
+        let (stretches, losses) = history.judge(listing);
         if losses.list_held(Timestamp::now()).any(|loss| loss.after.time <= manifest.position())
+            || listing.find_shared_name_with(&stretches, None).is_some()
             || history.find_shared_timeline(listing).is_some()
             || !history.list_overlapping(listing, manifest.started).is_empty()
         {
@@ -53,6 +59,34 @@ impl Repository {
         let mut ends = history.timelines.iter().filter_map(|timeline| timeline.last_segment());
         Ok(ends
             .any(|end| end.until < manifest.started && end.revisions.last > manifest.etcd.revision))
+    }
+
+    /// Confirms all changes up to a backup. The first backup after a loss stands for that loss,
+    /// so it confirms nothing that precedes it. Returns false if it has left something out.
+    pub async fn confirm(
+        &self,
+        listing: &Listing,
+        id: BackupId,
+        by: Option<String>,
+        at: Timestamp,
+    ) -> Result<bool, RepositoryError> {
+        if listing.confirmed_alone.contains(&id) {
+            return Ok(false);
+        }
+        let (cluster, shared) = (&listing.cluster, listing.find_shared_name(None));
+        let losses = self.history(cluster).await?.losses(listing);
+        let loss = losses.list_open().find(|loss| listing.find_first_after(loss) == id);
+        let alone = loss.filter(|loss| {
+            let mut held = losses.list_held(at).filter(|it| it.restored.is_none());
+            let follows_loss = held.any(|it| it.after.time < loss.after.time);
+            // Two clusters that alternate look like losses, which choosing one of them must end.
+            shared.map_or(follows_loss, |shared| !shared.is_concurrent)
+        });
+        match alone {
+            Some(loss) => self.write_note(cluster, loss.after.backup, ALONE_SUFFIX, by, at).await?,
+            None => self.note_began_anew(cluster, id, by, at).await?,
+        }
+        Ok(alone.is_none())
     }
 
     /// Notes that the cluster began anew with that backup. Saying it again is no error.
@@ -75,20 +109,33 @@ impl Repository {
         by: Option<String>,
         at: Timestamp,
     ) -> Result<(), RepositoryError> {
-        let path = format!("{}{id}.json", notes_folder(cluster));
+        self.write_note(cluster, id, ".json", by, at).await
+    }
+
+    pub(crate) async fn write_note(
+        &self,
+        cluster: &ClusterName,
+        id: BackupId,
+        suffix: &str,
+        by: Option<String>,
+        at: Timestamp,
+    ) -> Result<(), RepositoryError> {
+        let path = format!("{}{id}{suffix}", notes_folder(cluster));
         let note = AnewNote { format: FORMAT, id, by, at };
         Ok(create_json(self.store(), &path, &note).await.or_else(accept_existing)?)
     }
 
-    /// The backups with which the cluster began anew, as somebody has said.
-    pub async fn began_anew(
+    /// The backups that confirm all earlier changes, and those that confirm one loss.
+    pub(crate) async fn list_confirmations(
         &self,
         cluster: &ClusterName,
-    ) -> Result<Vec<BackupId>, RepositoryError> {
+    ) -> Result<[Vec<BackupId>; 2], RepositoryError> {
         let prefix = notes_folder(cluster);
         let entries = self.store().list(&prefix).await?;
-        let id = |path: &str| path.strip_prefix(&prefix)?.strip_suffix(".json")?.parse().ok();
-        Ok(entries.iter().filter_map(|entry| id(&entry.path)).collect())
+        Ok([".json", ALONE_SUFFIX].map(|suffix| {
+            let id = |path: &str| path.strip_prefix(&prefix)?.strip_suffix(suffix)?.parse().ok();
+            entries.iter().filter_map(|entry| id(&entry.path)).collect()
+        }))
     }
 }
 

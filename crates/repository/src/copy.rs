@@ -21,6 +21,7 @@
 
 use crate::{
     BackupId, ClusterName, Manifest,
+    anew::ALONE_SUFFIX,
     keep::Pin,
     layout::backup_folder,
     lease::{BackupRun, Clock, Holder, LeaseError, Terms, WriterLease},
@@ -191,6 +192,9 @@ pub async fn copy(
 ) -> Result<CopyReport, RepositoryError> {
     let (mut originals, there) = futures::try_join!(from.backups(cluster), to.backups(cluster))?;
     // Before any backup: the copies must not be in another order than the originals, not even for a moment.
+    for id in originals.confirmed_alone.iter().filter(|id| !there.confirmed_alone.contains(id)) {
+        to.write_note(cluster, *id, ALONE_SUFFIX, None, options.clock.now()).await?;
+    }
     for id in originals.began_anew.iter().filter(|id| !there.began_anew.contains(id)) {
         to.write_began_anew(cluster, *id, None, options.clock.now()).await?;
     }

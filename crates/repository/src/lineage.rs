@@ -14,6 +14,7 @@
 
 mod history;
 mod hold;
+mod lines;
 mod loss;
 mod profile;
 mod relation;
@@ -25,6 +26,8 @@ mod trace;
 pub(crate) use history::find_losses;
 pub use history::name_loss_mark;
 pub(crate) use hold::Holds;
+pub use lines::{DataLine, SeveralLines};
+pub(crate) use loss::shorten;
 pub use loss::{
     BackupSummary, DELETION_KEPT_FOR, HistoryEnd, KeyCounts, Loss, LossKind, Losses,
     is_mass_deletion, is_most_lost,
@@ -114,13 +117,19 @@ impl Manifest {
 pub(crate) struct Annotations {
     /// The user has accepted all changes up to these backups.
     pub(crate) confirmed: Vec<BackupId>,
+    /// The user has accepted only the losses that end with these backups.
+    pub(crate) confirmed_alone: Vec<BackupId>,
     /// The losses that pins record.
     pub(crate) pinned: Vec<Loss>,
 }
 
 impl Listing {
     pub(crate) fn annotations(&self) -> Annotations {
-        Annotations { confirmed: self.began_anew.clone(), pinned: self.pins.list_losses() }
+        Annotations {
+            confirmed: self.began_anew.clone(),
+            confirmed_alone: self.confirmed_alone.clone(),
+            pinned: self.pins.list_losses(),
+        }
     }
 
     /// If a point with `keys` keys, at or after `base`, lacks most of the earlier ones, returns the
@@ -219,7 +228,7 @@ fn trace_all<'a>(
     ordered.sort_by_key(|manifest| (manifest.position(), manifest.id));
     let locate = |id: &BackupId| (*id, by_id.get(id).map_or(id.started(), |it| it.position()));
     let mut tracer =
-        Tracer::new(annotations.confirmed.iter().map(locate).collect(), annotations.pinned.clone());
+        Tracer::new(annotations.confirmed.iter().map(locate).collect(), annotations.clone());
     for manifest in ordered {
         tracer.add(manifest, manifest.position(), None);
     }

@@ -54,6 +54,8 @@ pub struct Listing {
     pub pins: Pins,
     /// The backups with which the cluster began anew, as somebody has said; they may be gone.
     pub began_anew: Vec<BackupId>,
+    /// The first backup after each loss that was confirmed without the changes before it.
+    pub confirmed_alone: Vec<BackupId>,
     /// Whether the backups continue each other.
     pub lineage: Lineage,
     /// The records of verifications, oldest first.
@@ -339,12 +341,12 @@ impl Repository {
         window: Option<SearchWindow<'_>>,
     ) -> Result<Listing, RepositoryError> {
         let prefix = backups_folder(cluster);
-        let (entries, checks, began_anew) = futures::try_join!(
+        let (entries, checks, [began_anew, confirmed_alone]) = futures::try_join!(
             async {
                 self.store().list_by_pages(&prefix, page_ends).await.map_err(RepositoryError::from)
             },
             self.read_checks(cluster),
-            self.began_anew(cluster),
+            self.list_confirmations(cluster),
         )?;
         let last_verified = last_verified(&checks);
 
@@ -385,9 +387,16 @@ impl Repository {
             backup.last_check = last_verified.get(&backup.id()).copied();
         }
         let manifests = backups.iter().map(|backup| &backup.manifest);
-        let annotations = Annotations { confirmed: began_anew.clone(), pinned: pins.list_losses() };
+        let annotations = Annotations {
+            confirmed: began_anew.clone(),
+            confirmed_alone: confirmed_alone.clone(),
+            pinned: pins.list_losses(),
+        };
         let lineage = Lineage::of(manifests, &annotations, Timestamp::now());
-        order::sort_newest_first(&mut backups, &[&began_anew[..], &lineage.restarts].concat());
+        order::sort_newest_first(
+            &mut backups,
+            &[&began_anew[..], &confirmed_alone, &lineage.restarts].concat(),
+        );
         orphans.sort_by_key(|orphan| orphan.id);
         unreadable.sort_by_key(|folder| folder.id);
         let cluster = cluster.clone();
@@ -405,6 +414,7 @@ impl Repository {
             unreadable,
             pins,
             began_anew,
+            confirmed_alone,
             lineage,
             checks,
             highest_revision,

@@ -234,7 +234,8 @@ impl PrunePlan {
         if let Some(fallen) = fallen.as_ref().filter(|fallen| fallen.loss.is_none()) {
             safeguards::keep_highest(fallen, &mut decisions);
         }
-        let shared_name = listing.find_shared_name(options.adopted);
+        let shared_name =
+            listing.find_shared_name_with(&history.list_stretches(&listing), options.adopted);
         if let Some(shared) = &shared_name {
             safeguards::keep_other_cluster(shared, &mut decisions);
         }
@@ -361,12 +362,18 @@ impl PrunePlan {
     }
 
     async fn note_gaps(&self, repository: &Repository) -> Result<(), RepositoryError> {
-        let Listing { cluster, lineage, began_anew, .. } = &self.listing;
+        let Listing { cluster, lineage, began_anew, confirmed_alone, .. } = &self.listing;
         self.holds.store(repository, cluster).await?;
         // Without the note, earlier releases would take a rollback for a loss once its evidence is
-        // pruned. It would also confirm a real loss, so it waits until none is held.
-        let may_note = self.holds.losses.list_held(self.now).next().is_none();
-        for id in lineage.rollbacks.iter().filter(|id| may_note && !began_anew.contains(id)) {
+        // pruned. It would also confirm a real loss or a shared name, so it waits until there is none.
+        let may_note =
+            self.holds.losses.list_held(self.now).next().is_none() && self.shared_name.is_none();
+        for id in lineage
+            .rollbacks
+            .iter()
+            .chain(confirmed_alone)
+            .filter(|id| may_note && !began_anew.contains(id))
+        {
             if !self.defers_note(*id) {
                 repository.write_began_anew(cluster, *id, None, self.now).await?;
             }
@@ -378,8 +385,7 @@ impl PrunePlan {
     /// earlier backups from that check. The note can wait while the kept backups show the rollback.
     fn defers_note(&self, rollback: BackupId) -> bool {
         let evidence = self.listing.list_evidence_of_copies(self.options.adopted);
-        let is_open = self.shared_name.is_some_and(|shared| shared.is_concurrent)
-            || evidence.iter().any(|id| id.started() <= rollback.started());
+        let is_open = evidence.iter().any(|id| id.started() <= rollback.started());
         let decided = self.listing.backups.iter().zip(&self.backups);
         let kept = decided.filter(|(_, planned)| planned.decision.keep).map(|(it, _)| &it.manifest);
         let rollbacks = Lineage::of(kept, &self.listing.annotations(), self.now).rollbacks;

@@ -79,6 +79,9 @@ pub struct ReadOptions {
     /// The encryption-at-rest keys that the user has specified. By default, those that the backups
     /// include are used.
     pub keyring: Option<Keyring>,
+    /// Whether the data is only shown or compared. If `latest` could mean several lines of data, it
+    /// is then the most recent one, with a notice. Otherwise it is refused.
+    pub is_for_viewing: bool,
 }
 
 impl Source {

@@ -82,7 +82,7 @@ impl RepositoryPoint {
         load_identities: impl FnOnce() -> Identities,
         options: &ReadOptions,
     ) -> Result<Self, HistoryError> {
-        let ReadOptions { spool_dir, notices, keyring } = options.clone();
+        let ReadOptions { spool_dir, notices, keyring, is_for_viewing } = options.clone();
         let mut load_identities = Some(load_identities);
         let load = load_identities.take_if(|_| at.names_key());
         let identities = load.map_or_else(Identities::none, |load| load());
@@ -90,6 +90,12 @@ impl RepositoryPoint {
         let warn = |warning| notices.emit(Notice::Doubt(warning));
         let chosen =
             access.choose_point_with_keys(at, keyring.as_ref(), Timestamp::now(), &warn).await?;
+        if let Some(lines) = chosen.several_lines.clone() {
+            if !is_for_viewing {
+                return Err(HistoryError::SeveralLines(lines));
+            }
+            warn(format!("{}; using revision {}", lines.summarize(), chosen.revision()));
+        }
         if let Some(load) = load_identities.filter(|_| chosen.may_need_key()) {
             access.identities = load();
         }

@@ -63,7 +63,12 @@ impl Site {
     async fn resolve(&self, at: &str) -> (RepositoryPoint, mpsc::Receiver<Notice>) {
         let (sender, received) = mpsc::channel();
         let notices = Notices::new(move |notice| _ = sender.send(notice));
-        let options = ReadOptions { spool_dir: self.0.path().into(), notices, keyring: None };
+        let options = ReadOptions {
+            spool_dir: self.0.path().into(),
+            notices,
+            keyring: None,
+            is_for_viewing: false,
+        };
         let repository = Repository::open(self.store()).await.unwrap();
         let (cluster, at) = ("prod".parse().unwrap(), at.parse().unwrap());
         let point = RepositoryPoint::choose(repository, cluster, &at, Identities::none, &options);

@@ -101,7 +101,12 @@ impl Site {
         };
         let (sender, received) = mpsc::channel();
         let notices = Notices::new(move |notice| _ = sender.send(notice));
-        let options = ReadOptions { spool_dir: self.0.path().into(), notices, keyring: None };
+        let options = ReadOptions {
+            spool_dir: self.0.path().into(),
+            notices,
+            keyring: None,
+            is_for_viewing: false,
+        };
         let point = source.resolve(&at.parse().unwrap(), Identities::none, &options).await.unwrap();
         assert!(point.in_repository().is_none_or(|it| it.keys.is_none()), "counted when loaded");
         let point = point.load(self.0.path(), |_| Watcher::none()).await.unwrap();

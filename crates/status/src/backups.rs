@@ -5,8 +5,9 @@ use advice::{Explain, FailureKind, advise};
 use jiff::{SignedDuration, Timestamp};
 use repository::{
     BackupId, Newness,
+    history::Stretch,
     lineage::Losses,
-    listing::{ListedBackup, Listing, NAME_DELAY_MAX, UnfitReason},
+    listing::{FallenRevision, ListedBackup, Listing, NAME_DELAY_MAX, UnfitReason},
     retention::{Policy, RetentionCandidate, Soundness, decide_all},
 };
 use std::collections::BTreeSet;
@@ -58,17 +59,28 @@ pub(crate) fn check_age(
     })
 }
 
-pub(crate) fn check_name(listing: &Listing, expected: &Expectations) -> Option<Finding> {
-    let (shared, host) = (listing.find_shared_name(expected.adopted)?, expected.host.as_deref());
+pub(crate) fn check_name(
+    listing: &Listing,
+    stretches: &[Stretch<'_>],
+    expected: &Expectations,
+) -> Option<Finding> {
+    let (shared, host) =
+        (listing.find_shared_name_with(stretches, expected.adopted)?, expected.host.as_deref());
     let own =
         listing.backups.iter().filter(|it| host.is_some() && it.manifest.host.as_deref() == host);
     let own = own.map(ListedBackup::id).max_by_key(|id| id.started());
     let (kind, help) = (FindingKind::ClusterNameShared, shared.advice());
     Some(if shared.is_concurrent || own.is_some_and(|own| shared.may_be_other(own)) {
-        let message = format!("{shared}, so a restore may choose the wrong one");
+        let message = format!("{shared}, so a restore must name its point");
         Finding::problem(kind, message, help)
     } else {
-        Finding::warning(kind, format!("{shared}, so the earlier ones are not pruned"), help)
+        Finding::warning(
+            kind,
+            format!(
+                "{shared}, so the earlier ones are not pruned, and a restore must name its point"
+            ),
+            help,
+        )
     })
 }
 
@@ -185,6 +197,17 @@ fn check_state(listing: &Listing, last: &ListedBackup) -> Option<Finding> {
     let help = advise!("run `lifeboat backup` to replace it; `lifeboat show {}` has the details");
     let message = format!("the last backup is {state}");
     Some(Finding::problem(kind, message, help.about(last.id().to_string())))
+}
+
+/// Reports each open loss with its own commands, or else the fallen revision.
+pub(crate) fn report_fall(fallen: &FallenRevision) -> Vec<Finding> {
+    let report = |message, help| Finding::problem(FindingKind::RevisionFell, message, help);
+    match &fallen.loss {
+        Some(open) => {
+            open.list().map(|(loss, id)| report(loss.to_string(), loss.advice(id))).collect()
+        }
+        None => vec![report(fallen.to_string(), fallen.advice())],
+    }
 }
 
 /// Warns if most keys are gone. It is not a problem, because a deletion or the restore of an

@@ -185,7 +185,7 @@ impl Evidence {
         evidence.superseded_by = is_superseded.then_some(last.id());
         let findings = &mut evidence.findings;
         let shared = [
-            backups::check_name(listing, expected),
+            backups::check_name(listing, &stretches, expected),
             history::check_writers(facts),
             backups::check_copy(listing, expected),
         ];
@@ -197,11 +197,7 @@ impl Evidence {
         ];
         findings.extend(mismatches.into_iter().flatten().min_by_key(|finding| finding.severity));
         if let Some(fallen) = &evidence.fallen {
-            findings.push(Finding::problem(
-                FindingKind::RevisionFell,
-                fallen.to_string(),
-                fallen.advice(),
-            ));
+            findings.extend(backups::report_fall(fallen));
         } else {
             findings.extend(backups::check_keys(&losses, last, now));
             let policy = expected.retention.as_ref();
@@ -249,6 +245,14 @@ fn find_latest_point(
     losses: &Losses,
     now: Timestamp,
 ) -> Option<RestorablePoint> {
+    if let Some(several) =
+        facts.catalog.find_several_lines(&facts.listing, (stretches, losses), None, now)
+    {
+        let line = several.lines.first()?;
+        let is_backup = facts.listing.get(line.backup)?.manifest.position() >= line.until;
+        let source = if is_backup { PointSource::Backup } else { PointSource::History };
+        return Some(RestorablePoint { time: line.until, revision: line.revision, source });
+    }
     let backup = facts.listing.find_with_losses(&Target::Newest, losses, now).ok().map(|found| {
         RestorablePoint {
             time: found.backup.manifest.started,

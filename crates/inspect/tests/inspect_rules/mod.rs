@@ -143,7 +143,7 @@ fn inspector(source: Source, query: &str) -> Inspector {
     let (spool_dir, notices) = (std::env::temp_dir(), Notices::new(drop));
     Inspector {
         source,
-        options: ReadOptions { spool_dir, notices, keyring: None },
+        options: ReadOptions { spool_dir, notices, keyring: None, is_for_viewing: true },
         identities: Arc::new(Identities::none),
         watch: Arc::new(|_| Watcher::none()),
         etcd_prefix: flag(query, "--etcd-prefix").map(Into::into),

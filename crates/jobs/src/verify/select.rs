@@ -106,7 +106,7 @@ impl VerifyRequest<'_> {
             }
             VerifyScope::Named(targets) => {
                 for target in targets {
-                    match listing.find(target, started) {
+                    match listing.find_to_protect(target, started) {
                         Ok(found) => backups.push(found.backup),
                         Err(error) => not_found.push((target, error)),
                     }

@@ -108,7 +108,7 @@ impl KeepArgs {
         name: &PinName,
     ) -> Result<(), Failure> {
         let listing = repository.backups_near(cluster, target, Timestamp::now()).await?;
-        let found = listing.find(target, Timestamp::now())?;
+        let found = listing.find_to_protect(target, Timestamp::now())?;
         warn_fallen(found.fallen.as_ref());
         let backup = found.backup;
         let by = std::env::var("USER").ok();

@@ -268,9 +268,14 @@ async fn begin_anew(
         ));
     }
     let by = std::env::var("USER").ok();
-    repository.note_began_anew(&cluster, id, by, now).await?;
+    let covers_all = repository.confirm(&listing, id, by, now).await?;
     // If this fails, the next prune releases the points before the confirmed losses.
     let _ = repository.hold_losses(&cluster, now).await;
+    if !covers_all {
+        return output::print_result(&format!(
+            "confirmed only the loss just before {id}; `lifeboat status` shows what remains\n"
+        ));
+    }
     output::print_result(&format!(
         "confirmed the changes to {cluster} up to {id}; earlier backups now count as older, and may be pruned\n"
     ))?;

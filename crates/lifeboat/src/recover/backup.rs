@@ -496,8 +496,9 @@ impl BackupArgs {
             Ok(name)
         })?;
         // The run's folder does not exist yet, and nothing is unpacked to choose a point.
-        let source =
+        let mut source =
             OpenedSource::repository(place, cluster, &self.identities, at, std::env::temp_dir())?;
+        source.is_for_viewing = self.rescue.is_requested();
         let point = block_on(resolve_point(source.with_keyring(self.encryption.load()?)))?;
         Ok(BackupSource {
             chosen: ChosenBackup::of_point(&point),

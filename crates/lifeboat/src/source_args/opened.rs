@@ -27,6 +27,8 @@ pub(crate) struct OpenedSource {
     at: RestorePoint,
     pub(crate) spool_dir: PathBuf,
     keyring: Option<Keyring>,
+    /// See [`ReadOptions::is_for_viewing`]. An inspector always starts with it.
+    pub(crate) is_for_viewing: bool,
 }
 
 enum Location {
@@ -45,7 +47,7 @@ impl OpenedSource {
     ) -> Result<Self, Failure> {
         let identities = place.identities_to_find(identity_args, &at)?;
         let location = Location::Repository(Box::new(place), cluster, identity_args.clone());
-        Ok(Self { location, identities, at, spool_dir, keyring: None })
+        Ok(Self { location, identities, at, spool_dir, keyring: None, is_for_viewing: false })
     }
 
     pub(crate) fn external(
@@ -56,12 +58,19 @@ impl OpenedSource {
         spool_dir: PathBuf,
     ) -> Result<Self, Failure> {
         let (location, identities) = (Location::External(from, rule), identity_args.read()?);
-        Ok(Self { location, identities, at, spool_dir, keyring: None })
+        Ok(Self { location, identities, at, spool_dir, keyring: None, is_for_viewing: false })
     }
 
     pub(crate) fn data_dir(member: StoppedMember, at: RestorePoint, spool_dir: PathBuf) -> Self {
         let location = Location::DataDir(Box::new(member));
-        Self { location, identities: Identities::none(), at, spool_dir, keyring: None }
+        Self {
+            location,
+            identities: Identities::none(),
+            at,
+            spool_dir,
+            keyring: None,
+            is_for_viewing: false,
+        }
     }
 
     /// Sets the encryption-at-rest keys that the user has specified.
@@ -86,7 +95,7 @@ impl OpenedSource {
         self,
         watch: impl FnOnce() -> Watcher,
     ) -> Result<(ResolvedPoint, Option<Failure>), Failure> {
-        let Self { location, identities, at, spool_dir, keyring } = self;
+        let Self { location, identities, at, spool_dir, keyring, is_for_viewing } = self;
         let (source, configured) = location.open(watch).await?;
         let mut identity_failure = None;
         let load_identities = || match configured.filter(|_| identities.is_empty()) {
@@ -96,7 +105,7 @@ impl OpenedSource {
             }),
             None => identities,
         };
-        let options = ReadOptions { spool_dir, notices: print_notices(), keyring };
+        let options = ReadOptions { spool_dir, notices: print_notices(), keyring, is_for_viewing };
         let point = source.resolve(&at, load_identities, &options).await?;
         Ok((point, identity_failure))
     }
@@ -129,7 +138,12 @@ impl OpenedSource {
             });
         Ok(Inspector {
             source,
-            options: ReadOptions { spool_dir, notices: print_notices(), keyring },
+            options: ReadOptions {
+                spool_dir,
+                notices: print_notices(),
+                keyring,
+                is_for_viewing: true,
+            },
             identities: Arc::new(move || Identities::clone(&identities)),
             watch: Arc::new(|bytes| Show::reading(bytes).watcher()),
             etcd_prefix,

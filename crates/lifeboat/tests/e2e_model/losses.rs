@@ -1,7 +1,10 @@
 //! Each seed loses data once, and then keeps the cluster busy for a month. The last point before
 //! the loss must stay stored and reported, and ordinary operation must raise no finding.
 
-use crate::e2e_model::{etcd::read_snapshot, model::StateId, run_seed, run_seeds, world::World};
+use crate::e2e_model::{
+    etcd::read_snapshot, model::StateId, queries::list_candidates, run_seed, run_seeds,
+    world::World,
+};
 use serde_json::Value;
 use std::process::Command;
 use testbed::{Run, SplitMix};
@@ -68,6 +71,11 @@ impl World {
             }
             self.operate();
             self.expect_point(mishap, good);
+            if mishap != Mishap::MassDeletion {
+                let run = self.machine.run("export point.db --force");
+                let must_choose = is_month_later || run.stderr.contains("may have been emptied");
+                assert_eq!(run.code, Some(if must_choose { 5 } else { 0 }), "{run}");
+            }
         }
         self.end_loss(mishap);
         self.operate();
@@ -126,9 +134,13 @@ impl World {
         }
     }
 
-    /// `latest`, or the point that its warning names.
+    /// `latest`, the point that its warning names, or the earlier of its two candidates.
     fn find_good_point(&self) -> String {
-        let plan = self.machine.run("restore --all-members out --dry-run -w json").ok().json();
+        let run = self.machine.run("restore --all-members out --dry-run -w json");
+        if let [_, earlier] = list_candidates(&run)[..] {
+            return earlier.to_owned();
+        }
+        let plan = run.ok().json();
         plan["key_loss"]["last_good_point"].as_str().unwrap_or("latest").to_owned()
     }
 
@@ -147,7 +159,7 @@ impl World {
         }
     }
 
-    /// Restores `latest`, or runs the printed confirmation.
+    /// Restores the point before the loss, or runs the printed confirmation.
     fn end_loss(&mut self, mishap: Mishap) {
         if mishap != Mishap::MassDeletion && self.one_in(2) {
             self.log("== Restore");

@@ -19,6 +19,12 @@ struct Draft {
     is_undisturbed: bool,
 }
 
+/// The points in the table of a command that has refused to choose, the most recent first.
+pub(crate) fn list_candidates(run: &Run) -> Vec<&str> {
+    let table = run.stderr.split_once("lines of data; choose one").unwrap_or_default().1;
+    table.lines().filter_map(|row| row.split_once("  --at ")?.1.split(' ').next()).collect()
+}
+
 impl World {
     pub(crate) fn check(&mut self, kind: PointKind) {
         if let Some(query) = self.draw_query(kind) {
@@ -35,7 +41,18 @@ impl World {
 
     pub(crate) fn judge(&mut self, query: &Query, run: &Run, keys: Option<&Keys>) {
         let Query { kind, point, accepted, demand } = query;
-        match query.judge(&self.model, run, keys) {
+        let is_latest = *kind == PointKind::Latest;
+        let expected = [&accepted[..], &self.disturbances.lost].concat();
+        let verdict = match keys {
+            None if is_latest && !list_candidates(run).is_empty() => {
+                self.judge_candidates(query, run)
+            }
+            Some(keys) if is_latest && !self.is_on_line(keys, &expected) => {
+                Err(format!("the wrong line: {}", self.model.describe(&self.model.find_keys(keys))))
+            }
+            _ => query.judge(&self.model, run, keys),
+        };
+        match verdict {
             Ok(verdict) => {
                 self.log(&format!("--at {point}: {verdict:?}"));
                 self.report.tally.add(*kind, verdict);
@@ -47,6 +64,34 @@ impl World {
                 self.report.tally.add(*kind, Verdict::Failed);
             }
         }
+    }
+
+    /// Whether the data directory of one of these states has had the keys.
+    fn is_on_line(&self, keys: &Keys, states: &[StateId]) -> bool {
+        let life = |state: &StateId| self.model.states[*state].life;
+        self.model
+            .find_keys(keys)
+            .iter()
+            .any(|found| states.iter().any(|it| life(it) == life(found)))
+    }
+
+    /// A refusal to choose needs a second line, and candidates that restore and include the right one.
+    fn judge_candidates(&self, query: &Query, run: &Run) -> Result<Verdict, String> {
+        if run.code != Some(5) || !self.disturbances.copy && self.disturbances.lost.is_empty() {
+            return Err("a choice without a second line, or with the wrong exit code".to_owned());
+        }
+        let mut has_right_one = false;
+        for point in list_candidates(run) {
+            let run = self.machine.run(&format!("export point.db --force --at {point}"));
+            let file = self.machine.directory.join("point.db");
+            let keys = (run.code == Some(0)).then(|| read_snapshot(&file));
+            let keys = keys.filter(|keys| !self.model.find_keys(keys).is_empty());
+            let keys = keys.ok_or_else(|| format!("{point} does not restore: {run}"))?;
+            has_right_one |= self.is_on_line(&keys, &query.accepted);
+        }
+        has_right_one
+            .then_some(Verdict::Refused)
+            .ok_or_else(|| "the current line is not listed".to_owned())
     }
 
     pub(crate) fn draw_query(&mut self, kind: PointKind) -> Option<Query> {

@@ -164,6 +164,7 @@ impl World {
 
     pub(crate) fn wipe(&mut self) {
         self.disturbances.reused_id = true;
+        self.disturbances.lost.extend(self.model.latest());
         self.switch_data(self.machine.directory.join("absent"), INITIAL_TOKEN.to_owned());
         let empty = self.model.add_life(None, self.production.read());
         self.model.visit(empty);
@@ -206,6 +207,9 @@ impl World {
         self.switch_data(target, token);
         let live = self.production.read();
         self.judge(&query, &run, Some(&live.1));
+        if keeps_id {
+            self.disturbances.lost.extend(self.model.latest());
+        }
         // Several states can have the same keys. Prefer the one that was restored.
         let mut origins = self.model.find_keys(&live.1);
         origins.sort_by_key(|state| {
@@ -217,6 +221,7 @@ impl World {
 
     fn roll_back(&mut self) {
         let OldData { state, token } = self.old_data.pop().unwrap();
+        self.disturbances.lost.extend(self.model.latest());
         self.switch_data(self.old_data_path(state), token);
         let expected = &self.model.states[state];
         assert!(self.production.read() == (expected.revision, expected.keys.clone()));
@@ -252,6 +257,7 @@ impl World {
             return;
         }
         copy.cluster.start_all();
+        self.disturbances.copy = true;
         let mut state = self.model.add_life(Some(self.model.current()), copy.read());
         let known = self.machine.list_backups();
         let capture = (is_captured && !is_clone).then(|| {

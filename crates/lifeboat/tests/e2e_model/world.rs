@@ -48,6 +48,10 @@ pub(crate) struct Disturbances {
     pub(crate) reused_id: bool,
     /// The repository has a backup of a copy with production's cluster id.
     pub(crate) foreign_backup: bool,
+    /// A copy has written to the repository.
+    pub(crate) copy: bool,
+    /// The states that production has left in a way that can look like a loss.
+    pub(crate) lost: Vec<StateId>,
 }
 
 pub(crate) struct World {

@@ -37,6 +37,7 @@ pub(super) async fn resolve_point(
         spool_dir: context.settings.spool.clone(),
         notices: Notices::new(move |notice| _ = sender.send(notice)),
         keyring: None,
+        is_for_viewing: false,
     };
     let namespace = restore.namespace().unwrap_or_default();
     let place = secrets::resolve_store_with_keys(context, &namespace, &asked.name).await?;
@@ -135,6 +136,10 @@ fn refuse_field(field: &str, error: &(dyn std::error::Error + 'static)) -> Sourc
 /// Tells a point that is not there from a store or a key that may still come.
 fn classify_error(error: &HistoryError) -> SourceError {
     let command = match error {
+        HistoryError::SeveralLines(lines) => {
+            let remedy = "set spec.source.store.at to one of these points";
+            return SourceError::Temporary(Failure::settings(lines.summarize(), remedy));
+        }
         HistoryError::Find(_) => "lifeboat list",
         HistoryError::NoHistory { .. }
         | HistoryError::NoSuchPoint { .. }

@@ -218,7 +218,7 @@ impl ScheduleActions<'_> {
         // Restores and other hosts do not see the annotation, so the repository must record it.
         if let Some(backup) = find_confirmed_loss(self.schedule, &facts) {
             let by = Some(format!("EtcdBackupSchedule {}", self.schedule.name_any()));
-            repository.note_began_anew(&cluster, backup, by, now).await.map_err(failed)?;
+            repository.confirm(&facts.listing, backup, by, now).await.map_err(failed)?;
             facts = reader.read(&repository, &cluster, now).await.map_err(failed)?;
         }
         self.report_shared_name(&facts.listing, status, now).await;

@@ -5,7 +5,7 @@ use jiff::Timestamp;
 use kube::ResourceExt;
 use repository::{
     BackupId,
-    listing::{FallenRevision, Listing, ReportedLoss},
+    listing::{FallenRevision, Listing},
 };
 use status::ClusterFacts;
 
@@ -39,21 +39,29 @@ pub(super) fn find_confirmed_loss(
     let adopted = find_adopted(schedule)?;
     let first = listing.backups.iter().filter(|backup| backup.id().started() <= adopted);
     let last = first.max_by_key(|backup| backup.manifest.position())?;
+    if listing.confirmed_alone.iter().any(|id| id.started() == adopted) {
+        return None;
+    }
     let losses = catalog.losses(listing);
     let mut held = losses.list_held(Timestamp::now());
     held.any(|loss| loss.after.time <= last.manifest.position()).then(|| last.id())
 }
 
-/// Describes a loss of data, and how to restore or confirm it with Kubernetes objects.
+/// Describes each loss of data, and how to restore or confirm it with Kubernetes objects.
 pub(super) fn describe_loss(
     schedule: &EtcdBackupSchedule,
     fallen: &FallenRevision,
 ) -> Option<String> {
-    let ReportedLoss { loss, confirmed_by } = fallen.loss.as_deref()?;
-    Some(format!(
-        "{loss}; create an EtcdRestore with `at: {}`; or, if it was intended, confirm it: {}",
-        loss.name_last_good_point(),
-        write_confirmation(schedule, *confirmed_by)
+    let losses = fallen.loss.as_ref()?.list().map(|(loss, confirmed_by)| {
+        format!(
+            "{loss}; create an EtcdRestore with `at: {}`; or, if it was intended, confirm it: {}",
+            loss.name_last_good_point(),
+            write_confirmation(schedule, confirmed_by)
+        )
+    });
+    Some(Vec::from_iter(losses).join(
+        "
+",
     ))
 }
 
@@ -85,7 +93,7 @@ impl SharedName {
         let Self { latest, other, .. } = self;
         let confirm = write_confirmation(schedule, *latest);
         format!(
-            "backups {other} and {latest} of {:?} come from different clusters, so nothing is pruned and a restore may choose the wrong one; if etcd has lost its data, restore it first, from the last point before the loss; otherwise give each cluster its own cluster.name; then, or if this cluster replaces the other, let retention prune all existing backups as this cluster's: {confirm}",
+            "backups {other} and {latest} of {:?} come from different clusters, so nothing is pruned and a restore must name its point; if etcd has lost its data, restore it first, from the last point before the loss; otherwise give each cluster its own cluster.name; then, or if this cluster replaces the other, let retention prune all existing backups as this cluster's: {confirm}",
             schedule.spec.template.spec.cluster.name
         )
     }

@@ -172,8 +172,12 @@ impl DataToBuild {
         });
         let point = match (&self.backup, &self.object) {
             (Some((cluster, at)), _) => {
-                let options =
-                    ReadOptions { spool_dir: std::env::temp_dir(), notices, keyring: None };
+                let options = ReadOptions {
+                    spool_dir: std::env::temp_dir(),
+                    notices,
+                    keyring: None,
+                    is_for_viewing: false,
+                };
                 let (repository, keys) = (Repository::open(store).await?, || identities.clone());
                 let point =
                     RepositoryPoint::choose(repository, cluster.clone(), at, keys, &options);

@@ -173,6 +173,9 @@ fn list_kept_ends(catalog: &HistoryCatalog, listing: &Listing) -> Vec<TimelineId
         find_latest(&stretches).map(|latest| latest.timeline),
         highest,
     ];
+    let rivals = listing.list_rivals(&stretches, None);
+    let ends = stretches.iter().filter(|it| rivals.iter().any(|step| it.has_base(step.id)));
+    kept.extend(ends.map(|stretch| Some(stretch.timeline)));
     if highest.is_some_and(is_abandoned) {
         let others = stored().filter(is_current).filter(|timeline| !is_abandoned(timeline));
         kept.push(others.max_by_key(by_revision));

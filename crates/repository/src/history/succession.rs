@@ -13,6 +13,7 @@
 
 use super::{HistoryCatalog, Stretch, TimelineHistory};
 use crate::{
+    BackupId,
     lineage::{Losses, Observation, Relation, find_losses, is_bump, relate},
     listing::{ListedBackup, Listing},
 };
@@ -96,7 +97,7 @@ impl HistoryCatalog {
     }
 
     /// The stretches, without regard to losses.
-    fn list_stretches<'a>(&'a self, listing: &'a Listing) -> Vec<Stretch<'a>> {
+    pub fn list_stretches<'a>(&'a self, listing: &'a Listing) -> Vec<Stretch<'a>> {
         let mut stretches: Vec<_> =
             self.timelines.iter().flat_map(|timeline| timeline.stretches(listing)).collect();
         for at in 0..stretches.len() {
@@ -158,6 +159,10 @@ fn is_continued_by(earlier: &Stretch<'_>, later: &Stretch<'_>) -> bool {
 }
 
 impl<'a> Stretch<'a> {
+    pub(crate) fn has_base(&self, id: BackupId) -> bool {
+        self.bases.iter().any(|base| base.id() == id)
+    }
+
     /// The base with the highest revision.
     pub fn last_base(&self) -> &'a ListedBackup {
         self.base_for(self.revisions.last)

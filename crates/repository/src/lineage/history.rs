@@ -56,12 +56,11 @@ pub(crate) fn find_losses(
 /// Finds the end of the history that continues the last backup before the loss.
 fn find_end(loss: &Loss, listing: &Listing, stretches: &[Stretch<'_>]) -> Option<HistoryEnd> {
     let before = listing.find_last_before(loss)?.id();
-    let has = |stretch: &Stretch<'_>, id| stretch.bases.iter().any(|base| base.id() == id);
-    let stretch = stretches.iter().rfind(|stretch| has(stretch, before))?;
+    let stretch = stretches.iter().rfind(|stretch| stretch.has_base(before))?;
     let (timeline, revision) = (stretch.timeline.start.id, stretch.revisions.last);
     let end = if loss.is_certain() {
         HistoryEnd { timeline, revision, until: Some(stretch.until()) }
-    } else if has(stretch, loss.after.backup) {
+    } else if stretch.has_base(loss.after.backup) {
         HistoryEnd { timeline, revision: Revision(loss.after.revision.0 - 1), until: None }
     } else {
         HistoryEnd { timeline, revision, until: None }
@@ -94,6 +93,8 @@ fn find_abandoned_changes(
         || listing.lineage.recovered >= Some(until.min(after.time)).max(Some(before.time + TICK))
         || listing.began_anew_after(until)
         || listing.began_anew.contains(&after.backup)
+        || (listing.confirmed_alone.iter())
+            .any(|id| *id == after.backup || (before.time..=after.time).contains(&id.started()))
         || listing
             .lineage
             .losses

@@ -118,7 +118,7 @@ fn list_pins<'l>(
 
 impl Listing {
     /// The last usable backup before the loss.
-    pub(super) fn find_last_before(&self, loss: &Loss) -> Option<&ListedBackup> {
+    pub fn find_last_before(&self, loss: &Loss) -> Option<&ListedBackup> {
         let is_usable = |backup: &&ListedBackup| backup.unfit_reason().is_none();
         let mut earlier = self.backups.iter().filter(|backup| !loss.precedes(&backup.manifest));
         self.get(loss.before.backup).filter(is_usable).or_else(|| earlier.find(is_usable))

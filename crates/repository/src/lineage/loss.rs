@@ -111,6 +111,18 @@ pub enum LossKind {
     Unknown,
 }
 
+impl LossKind {
+    /// What etcd did.
+    pub(super) fn describe(self) -> &'static str {
+        match self {
+            Self::Reset => "was emptied or replaced",
+            Self::RolledBack => "went back to older data",
+            Self::Deleted => "lost most keys",
+            Self::Unknown => "may have been emptied or replaced",
+        }
+    }
+}
+
 /// The last point of history that belongs to the data before a loss.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HistoryEnd {
@@ -151,7 +163,7 @@ impl Loss {
         Self { kind, evidence, before, after, restored: None, history: None }
     }
 
-    /// Whether `latest` means the last point before it.
+    /// Whether the later data is known not to continue the earlier data.
     pub fn is_certain(&self) -> bool {
         matches!(self.kind, LossKind::Reset | LossKind::RolledBack)
     }
@@ -170,22 +182,20 @@ impl Loss {
 
     /// That point, as `--at` takes it.
     pub fn name_last_good_point(&self) -> String {
-        match self.last_good_revision() {
-            revision if revision == self.before.revision => shorten(self.before.backup),
-            revision => format!("{}@{revision}", self.before.backup),
-        }
+        name_point(self.before.backup, self.before.revision, self.last_good_revision())
     }
 
-    /// The commands that restore the data, or confirm all changes up to the backup `confirmed`.
+    pub(super) fn last_good_time(&self) -> Timestamp {
+        self.history.and_then(|end| end.until).unwrap_or(self.before.time)
+    }
+
+    /// The commands that restore the data, or confirm the loss with the backup `confirmed`. The loss
+    /// must come from a catalog, so that its point includes history.
     pub fn advice(&self, confirmed: BackupId) -> Advice {
         let (point, confirm) = (self.name_last_good_point(), "lifeboat prune --first-after-reset");
         let (recover, confirmed) = ("lifeboat recover run --allow-healthy", shorten(confirmed));
         advise!("{}").about(match self.kind {
-            LossKind::Reset | LossKind::RolledBack => format!(
-                "`latest` is the last point before that, and `{recover}` restores it; if the \
-                 change was intended, confirm it: `{confirm} {confirmed}`"
-            ),
-            LossKind::Unknown => format!(
+            LossKind::Reset | LossKind::RolledBack | LossKind::Unknown => format!(
                 "`{recover} --at {point}` restores the last point before that; if the change was \
                  intended, confirm it: `{confirm} {confirmed}`"
             ),
@@ -208,8 +218,13 @@ impl Loss {
     }
 }
 
+/// A backup at the revision `base` with the history up to `last`, as `--at` takes it.
+pub(super) fn name_point(backup: BackupId, base: Revision, last: Revision) -> String {
+    if last == base { shorten(backup) } else { format!("{backup}@{last}") }
+}
+
 /// A backup's name without its leading zeros, which commands accept too.
-fn shorten(backup: BackupId) -> String {
+pub(crate) fn shorten(backup: BackupId) -> String {
     match backup.at_least() {
         0 => backup.to_string(),
         _ => backup.to_string().trim_start_matches('0').to_owned(),
@@ -218,21 +233,16 @@ fn shorten(backup: BackupId) -> String {
 
 impl fmt::Display for Loss {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let time = self.history.and_then(|end| end.until).unwrap_or(self.before.time);
+        let (what, time) = (self.kind.describe(), self.last_good_time());
         let (before, after) = (self.before.counts.keys, self.after.counts.keys);
-        let what = match self.kind {
-            LossKind::Reset => "was emptied or replaced",
-            LossKind::RolledBack => "went back to older data",
-            LossKind::Unknown => "may have been emptied or replaced",
-            LossKind::Deleted => {
-                let end = self.after.time.checked_add(DELETION_KEPT_FOR).unwrap_or(Timestamp::MAX);
-                return write!(
-                    f,
-                    "most keys are gone, by a deletion or a restore: etcd had {before}; the point at {time:.0} is kept until {}",
-                    end.strftime("%F")
-                );
-            }
-        };
+        if self.kind == LossKind::Deleted {
+            let end = self.after.time.checked_add(DELETION_KEPT_FOR).unwrap_or(Timestamp::MAX);
+            return write!(
+                f,
+                "most keys are gone, by a deletion or a restore: etcd had {before}; the point at {time:.0} is kept until {}",
+                end.strftime("%F")
+            );
+        }
         let why = match (self.evidence, self.kind) {
             (Evidence::Revision, _) => format!(
                 "the revision has fallen from {} to {}",
@@ -275,14 +285,14 @@ impl Losses {
         self.0.iter().filter(|loss| loss.is_open())
     }
 
-    /// The loss that is reported: the first that is certain, or else the first.
+    /// The loss that a single message reports: the latest.
     pub fn find_reported(&self) -> Option<&Loss> {
-        self.list_open().find(|loss| loss.is_certain()).or_else(|| self.list_open().next())
+        self.list_open().next_back()
     }
 
-    /// The loss before which `latest` ends.
+    /// The loss before which `latest` ends, unless there are [several lines](super::SeveralLines).
     pub fn find_certain(&self) -> Option<&Loss> {
-        self.find_reported().filter(|loss| loss.is_certain())
+        self.list_open().find(|loss| loss.is_certain())
     }
 
     /// The mass deletions whose keys are not back in that backup.
@@ -294,14 +304,16 @@ impl Losses {
         })
     }
 
-    /// Adds a loss. The first one usually precedes the real data, so others make room.
+    /// Adds a loss. To make room, the smallest between the first and the last is dropped.
     pub(super) fn add(&mut self, loss: Loss) {
         let class = |it: &Loss| (it.kind == LossKind::Deleted, it.is_certain(), it.is_open());
         let own = class(&loss);
         self.0.insert(self.0.partition_point(|it| it.after.time <= loss.after.time), loss);
         let peers: Vec<_> = (0..self.0.len()).filter(|at| class(&self.0[*at]) == own).collect();
         if peers.len() > 1 + LATER_LOSSES_MAX {
-            self.0.remove(peers[1]);
+            let between = peers[1..peers.len() - 1].iter().copied();
+            let smallest = between.min_by_key(|at| self.0[*at].before.counts.lasting());
+            self.0.remove(smallest.unwrap_or(peers[1]));
         }
     }
 }

@@ -1,13 +1,14 @@
 //! Detects two clusters that use one name.
 //!
 //! A clone or a restored copy can have the addresses, the cluster ID and the Kubernetes UID of the
-//! original. It is detected when both lines keep producing backups.
+//! original. It is detected when the original continues at other addresses than the copy, or when
+//! both lines alternate. That lasts until a recovery or a confirmation ends one of them.
 
 use super::{Lineage, Observation};
-use crate::{BackupId, Manifest, listing::Listing};
+use crate::{BackupId, Manifest, history::Stretch, listing::Listing};
 use advice::{Advice, advise};
 use jiff::{SignedDuration, Timestamp};
-use std::fmt;
+use std::{collections::BTreeMap, fmt};
 
 /// How long after its last backup another cluster or line may still be in use.
 pub(crate) const IN_USE_FOR: SignedDuration = SignedDuration::from_hours(48);
@@ -15,34 +16,73 @@ pub(crate) const IN_USE_FOR: SignedDuration = SignedDuration::from_hours(48);
 /// Two clusters show within this many changes of line.
 const EVIDENCE_MAX: usize = 4;
 
-/// A backup, with the line and the cluster that it belongs to.
+/// What a step does to the earlier lines.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Start {
+    /// It continues one of them.
+    Continues,
+    /// It starts a line by a restore, at the same addresses or at others.
+    Restored { has_moved: bool },
+    /// It starts a line in the place of that one.
+    Replaces(usize),
+    /// It starts the first line of a cluster.
+    Unrelated,
+}
+
+/// A backup or the end of the history after it, with the line and the cluster that it belongs to.
 #[derive(Clone, Debug)]
-pub(super) struct Step {
-    id: BackupId,
-    started: Timestamp,
+pub(crate) struct Step {
+    pub(crate) id: BackupId,
+    pub(super) started: Timestamp,
+    /// The time in the backup's name, or the end of history.
+    named: Timestamp,
+    position: Timestamp,
     previous: Option<BackupId>,
-    line: usize,
+    /// The index of the line's first step.
+    pub(super) line: usize,
     cluster: usize,
+    peer_urls: Vec<String>,
     loopback_host: Option<String>,
     is_live: bool,
     is_history_base: bool,
-    /// Whether it is the first backup of a cluster that was restored at other addresses.
-    has_moved: bool,
+    start: Start,
 }
 
 impl Step {
-    pub(super) fn new(backup: &Manifest, (line, cluster): (usize, usize), has_moved: bool) -> Self {
+    pub(super) fn new(
+        backup: &Manifest,
+        position: Timestamp,
+        (line, cluster): (usize, usize),
+        start: Start,
+    ) -> Self {
+        let seen = Observation::of(backup);
         Self {
             id: backup.id,
             started: backup.started,
+            named: backup.id.started(),
+            position,
             previous: backup.previous,
             line,
             cluster,
-            loopback_host: Observation::of(backup).find_loopback_host().map(str::to_owned),
+            peer_urls: seen.peer_urls.iter().copied().map(str::to_owned).collect(),
+            loopback_host: seen.find_loopback_host().map(str::to_owned),
             is_live: backup.is_of_live_cluster(),
             is_history_base: backup.is_history_base(),
-            has_moved,
+            start,
         }
+    }
+
+    fn has_moved(&self) -> bool {
+        self.start == Start::Restored { has_moved: true }
+    }
+
+    fn is_elsewhere(&self, other: &Self) -> bool {
+        let [own, other] = [self, other].map(|step| Observation {
+            peer_urls: step.peer_urls.iter().map(String::as_str).collect(),
+            host: step.loopback_host.as_deref(),
+            ..Observation::default()
+        });
+        own.has_moved_from(&other)
     }
 
     /// Counts from the backup before this one, so that it holds between two runs of any schedule.
@@ -59,6 +99,8 @@ pub struct SharedName {
     pub latest: BackupId,
     /// The latest backup of another cluster.
     pub other: BackupId,
+    /// When that cluster last stored a backup or history.
+    other_until: Timestamp,
     /// Whether both may be in use. Otherwise the other's backups are all earlier, and have stopped.
     pub is_concurrent: bool,
 }
@@ -66,7 +108,7 @@ pub struct SharedName {
 impl SharedName {
     /// Whether a backup may be the other cluster's.
     pub fn may_be_other(&self, backup: BackupId) -> bool {
-        self.is_concurrent || backup.started() <= self.other.started()
+        self.is_concurrent || backup.started() <= self.other_until.max(self.other.started())
     }
 
     /// What to do about it.
@@ -77,34 +119,6 @@ impl SharedName {
              or if this cluster replaces the other, take a backup of it and pass that to \
              `lifeboat prune --first-after-reset BACKUP`"
         )
-    }
-
-    pub(super) fn find(steps: &[&Step]) -> Option<Self> {
-        let latest = steps.last()?;
-        let report = |other: &Step, is_concurrent| Self {
-            latest: latest.id,
-            other: other.id,
-            is_concurrent,
-        };
-        let at = steps.iter().rposition(|step| step.line != latest.line)?;
-        let (other, mut earlier) = (steps[at], steps[..at].iter().rev());
-        if let Some(own) = earlier.find(|step| step.line == latest.line) {
-            // A container gets a new host name each time, so one that returns is a machine's.
-            let are_on_two_hosts = own.loopback_host == latest.loopback_host
-                && own.loopback_host.is_some()
-                && other
-                    .loopback_host
-                    .as_ref()
-                    .is_some_and(|it| Some(it) != own.loopback_host.as_ref());
-            let alternates = earlier.any(|step| step.line == other.line);
-            if (alternates || are_on_two_hosts) && latest.closely_follows(other) {
-                return Some(report(other, true));
-            }
-        }
-        let at = steps.iter().rposition(|step| step.cluster != latest.cluster)?;
-        let is_interleaved = steps[..at].iter().any(|step| step.cluster == latest.cluster);
-        let is_recent = latest.started.duration_since(steps[at].started) < IN_USE_FOR;
-        Some(report(steps[at], is_recent || is_interleaved))
     }
 }
 
@@ -140,25 +154,103 @@ impl Lineage {
     /// A backup for which a restore must read all manifests, if the last step has revealed one.
     pub(super) fn find_suspect(&self) -> Option<BackupId> {
         let [.., before, last] = &self.steps[..] else { return None };
-        let is_suspect = last.has_moved
+        let is_suspect = last.has_moved()
             || last.cluster != before.cluster
             || self.restarts.last() == Some(&last.id);
-        let lost = self.losses.find_reported().map(|loss| loss.before.backup);
+        let lost = self.losses.list_open().next().map(|loss| loss.before.backup);
         lost.or(is_suspect.then_some(before.id))
     }
 
-    pub(super) fn list_live_steps(
-        &self,
-        after: impl Fn(BackupId, Timestamp) -> bool,
-    ) -> Vec<&Step> {
-        self.steps.iter().filter(|step| step.is_live && after(step.id, step.started)).collect()
+    /// Whether both are live backups of one cluster, so that their relation has been judged.
+    pub(crate) fn has_related(&self, backups: [BackupId; 2]) -> bool {
+        let find = |id| self.steps.iter().rfind(|step| step.id == id && step.is_live);
+        matches!(backups.map(find), [Some(a), Some(b)] if a.cluster == b.cluster && a.line != b.line)
+    }
+
+    /// The last step of each line that no later one has replaced, the most recent last.
+    fn list_unreplaced(&self, stretches: &[Stretch<'_>]) -> Vec<Step> {
+        let current = stretches.iter().filter(|it| it.timeline.superseded.is_none());
+        let ends = Vec::from_iter(current.filter_map(|stretch| {
+            let (base, until) = (stretch.last_base().id(), stretch.until());
+            let mut end =
+                self.steps.iter().rfind(|it| it.id == base && it.position < until)?.clone();
+            (end.started, end.named, end.position) = (until, until, until);
+            Some(Step { previous: None, start: Start::Continues, ..end })
+        }));
+        let mut steps = Vec::from_iter(self.steps.iter().chain(&ends));
+        steps.sort_by_key(|step| step.position);
+        let (mut unreplaced, mut last_of_line) = (Vec::<&Step>::new(), BTreeMap::new());
+        for step in steps {
+            let own = last_of_line.insert(step.line, step).unwrap_or(step);
+            unreplaced.retain(|other| match step.start {
+                _ if other.line == step.line => !step.is_live,
+                _ if other.cluster != step.cluster => true,
+                Start::Restored { .. } => false,
+                Start::Replaces(line) => other.line != line,
+                // A single return in the same place is a rollback or a loss. A container gets a
+                // new host name each time, so only a name that returns is a machine's.
+                Start::Continues | Start::Unrelated => {
+                    self.steps[other.line].position < own.position
+                        || step.is_elsewhere(other) && !step.is_elsewhere(own)
+                }
+            });
+            unreplaced.extend(step.is_live.then_some(step));
+        }
+        unreplaced.into_iter().cloned().collect()
     }
 }
 
 impl Listing {
+    /// The last steps of the lines that share the name, the most recent last. Empty if none do.
+    pub(crate) fn list_rivals(
+        &self,
+        stretches: &[Stretch<'_>],
+        adopted: Option<Timestamp>,
+    ) -> Vec<Step> {
+        let mut rivals = self.lineage.list_unreplaced(stretches);
+        rivals.retain(|step| self.is_compared(step, adopted));
+        if rivals.len() > 1 { rivals } else { Vec::new() }
+    }
+
     /// Ignores the backups before a recorded reset, and those that started up to `adopted`.
     pub fn find_shared_name(&self, adopted: Option<Timestamp>) -> Option<SharedName> {
-        SharedName::find(&self.list_compared(adopted))
+        self.find_shared_name_with(&[], adopted)
+    }
+
+    /// Like [`find_shared_name`](Self::find_shared_name), for a caller that knows the history.
+    pub fn find_shared_name_with(
+        &self,
+        stretches: &[Stretch<'_>],
+        adopted: Option<Timestamp>,
+    ) -> Option<SharedName> {
+        let [.., other, latest] = &self.list_rivals(stretches, adopted)[..] else { return None };
+        let is_concurrent = if other.cluster == latest.cluster {
+            latest.closely_follows(other)
+        } else {
+            let mut earlier = self.list_compared(adopted).into_iter();
+            latest.started.duration_since(other.started) < IN_USE_FOR
+                || earlier.any(|it| it.cluster == latest.cluster && it.position < other.position)
+        };
+        Some(SharedName {
+            latest: latest.id,
+            other: other.id,
+            other_until: other.named,
+            is_concurrent,
+        })
+    }
+
+    /// The line before a recent move, if something suggests a rehearsal: the copy lacks data of
+    /// the original's last backup, or `host` has backed up only the original.
+    pub(super) fn find_possible_original(&self, host: Option<&str>) -> Option<&Step> {
+        let moved = self.find_moved_cluster(None)?;
+        let (original, first) =
+            (&self.get(moved.original)?.manifest, &self.get(moved.first)?.manifest);
+        let restore = first.etcd.profile.as_ref().and_then(|profile| profile.restore);
+        let manifests = self.backups.iter().map(|backup| &backup.manifest);
+        let own = manifests.filter(|it| host.is_some() && it.host.as_deref() == host);
+        let is_possible = restore.is_some_and(|it| it.from < original.etcd.revision)
+            || own.map(Manifest::position).max().is_some_and(|last| last < first.position());
+        self.lineage.steps.iter().rfind(|step| is_possible && step.id == original.id)
     }
 
     /// Finds a recent restore at other addresses that the latest backup follows.
@@ -170,7 +262,7 @@ impl Listing {
         let is_lost =
             |loss: &super::Loss| loss.after.time <= first.started && loss.restored.is_some();
         let is_recovery = self.lineage.losses.0.iter().any(is_lost);
-        (first.has_moved && !is_recovery && latest.closely_follows(original))
+        (first.has_moved() && !is_recovery && latest.closely_follows(original))
             .then_some(MovedCluster { original: original.id, first: first.id })
     }
 
@@ -185,9 +277,11 @@ impl Listing {
     }
 
     fn list_compared(&self, adopted: Option<Timestamp>) -> Vec<&Step> {
-        let is_compared =
-            |id: BackupId, started| Some(id.started()) > adopted && !self.began_anew_after(started);
-        self.lineage.list_live_steps(is_compared)
+        self.lineage.steps.iter().filter(|it| it.is_live && self.is_compared(it, adopted)).collect()
+    }
+
+    fn is_compared(&self, step: &Step, adopted: Option<Timestamp>) -> bool {
+        Some(step.named) > adopted && !self.began_anew_after(step.started)
     }
 }
 

@@ -1,8 +1,10 @@
 //! Manifests without a sample, as earlier releases write them. `writers` has those with one.
 
+mod selection;
 mod writers;
 
 use super::*;
+use crate::listing::{ListedBackup, State, Timeline, order::sort_newest_first};
 use serde_json::json;
 
 fn trace(manifests: &[Manifest]) -> Lineage {
@@ -10,7 +12,39 @@ fn trace(manifests: &[Manifest]) -> Lineage {
 }
 
 fn find_shared(manifests: &[Manifest]) -> Option<SharedName> {
-    SharedName::find(&trace(manifests).list_live_steps(|_, _| true))
+    list(manifests, &Annotations::default()).find_shared_name(None)
+}
+
+fn list(manifests: &[Manifest], annotations: &Annotations) -> Listing {
+    let mut backups = Vec::from_iter(manifests.iter().map(|manifest| ListedBackup {
+        manifest: manifest.clone(),
+        generation: 0,
+        state: State::Whole,
+        is_damaged: false,
+        pins: Vec::new(),
+        last_check: None,
+        dated: manifest.started,
+        timeline: Timeline::default(),
+        objects: Vec::new(),
+    }));
+    let lineage = Lineage::of(manifests, annotations, Timestamp::MAX);
+    let Annotations { confirmed, confirmed_alone, .. } = annotations.clone();
+    sort_newest_first(
+        &mut backups,
+        &[&confirmed[..], &confirmed_alone, &lineage.restarts].concat(),
+    );
+    Listing {
+        cluster: "prod".parse().unwrap(),
+        backups,
+        orphans: Vec::new(),
+        unreadable: Vec::new(),
+        pins: crate::keep::Pins::default(),
+        began_anew: confirmed,
+        confirmed_alone,
+        lineage,
+        checks: Vec::new(),
+        highest_revision: units::Revision::UNSET,
+    }
 }
 
 /// One backup a day, the oldest first. Each text has the endpoint, the cluster ID, a peer URL,
@@ -90,17 +124,19 @@ fn revisions_alone_show_losses_and_copies() {
         ("a restored copy", "10 +10 20 +20", None, true),
         ("a restored copy, in changing order", "10 +10 +20 20 30 +30", None, true),
         ("a restored copy that is first twice", "10 +10 20 +20 +30", None, true),
-        ("the copy has stopped", "10 +10 20 +20 30 40 50", None, false),
+        ("a restored copy, then a restore", "10 +10 20 +20 30 ++30", None, false),
         ("twins whose revisions differ", "100 50 110 60", Some(100), true),
         ("twins whose hashes differ", "10 11! 12! 13! 14", Some(10), true),
         ("idle twins", "10 10! 10! 10! 10", Some(10), true),
         ("twins with two cluster IDs", "10 20* 30 40*", Some(30), true),
     ] {
         let manifests = copies(backups);
-        let loss = trace(&manifests).losses.find_reported().map(|it| it.before.revision.0 % 1000);
+        let loss = trace(&manifests).losses.find_certain().map(|it| it.before.revision.0 % 1000);
         let shared = find_shared(&manifests).map(|it| it.is_concurrent);
         assert_eq!((loss, shared), (lost, is_shared.then_some(true)), "{case}: {backups}");
     }
+    let stopped = find_shared(&copies("10 +10 20 +20 30 40 50"));
+    assert_eq!(stopped.map(|it| it.is_concurrent), Some(false));
 }
 
 #[test]
@@ -137,9 +173,9 @@ fn restores_and_member_changes_continue_a_cluster_and_other_clusters_do_not() {
         (&[&first, "https://127.0.0.1:2379 id2 https://10.0.0.2:2380 host=h2 uid=u1"], one),
         // Three hosts of one cluster, one of which is then replaced.
         (&[kubeadm, &second, &third, kubeadm, &second, &replaced, kubeadm], one),
-        // A restore on other hosts, and its rollback.
+        // A restore on other hosts, after which the original continues.
         (&[plain, restored], one),
-        (&[plain, restored, plain], one),
+        (&[plain, restored, plain], concurrent),
         (&[restored, plain], concurrent),
         (&[restored, plain, restored], concurrent),
     ];

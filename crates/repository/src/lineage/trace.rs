@@ -7,8 +7,12 @@
 //! ```
 
 use super::{
-    BackupSummary, Evidence, Lineage, LineageState, Loss, LossKind, Observation, Relation,
-    loss::ROLLBACK_WITHIN, relate, sharing::Step,
+    Annotations, BackupSummary, Evidence, Lineage, LineageState, Loss, LossKind, Observation,
+    Relation,
+    lines::OUTAGE_MAX,
+    loss::ROLLBACK_WITHIN,
+    relate,
+    sharing::{Start, Step},
 };
 use crate::{BackupId, Manifest};
 use jiff::{SignedDuration, Timestamp};
@@ -47,7 +51,7 @@ impl Comparison<'_> {
 pub(super) struct Tracer<'a> {
     /// The backups that the user has confirmed, with their positions.
     confirmed: Vec<(BackupId, Timestamp)>,
-    pinned: Vec<Loss>,
+    annotations: Annotations,
     /// The line of the last backup is first.
     lines: Vec<Line<'a>>,
     /// All backups that were added.
@@ -57,9 +61,9 @@ pub(super) struct Tracer<'a> {
 }
 
 impl<'a> Tracer<'a> {
-    pub(super) fn new(confirmed: Vec<(BackupId, Timestamp)>, pinned: Vec<Loss>) -> Self {
+    pub(super) fn new(confirmed: Vec<(BackupId, Timestamp)>, annotations: Annotations) -> Self {
         let (state, lineage) = Default::default();
-        Self { confirmed, pinned, lines: Vec::new(), seen: Vec::new(), state, lineage }
+        Self { confirmed, annotations, lines: Vec::new(), seen: Vec::new(), state, lineage }
     }
 
     pub(super) fn state(&self) -> &LineageState {
@@ -91,7 +95,7 @@ impl<'a> Tracer<'a> {
         let number = self.lineage.steps.len();
         let mut line = Line { number, cluster: number, is_restored: false, end: backup };
         let mut judged = (Relation::Continues, Evidence::Missing);
-        let mut has_moved = false;
+        let mut start = Start::Unrelated;
         let is_own = |it: &&Comparison<'_>| {
             it.relation != Relation::AnotherCluster && it.evidence != Evidence::Missing
         };
@@ -99,24 +103,30 @@ impl<'a> Tracer<'a> {
             let resumed = find_resumed(last, &comparisons);
             judged = self.judge(backup, summary, last, resumed);
             (line.cluster, line.is_restored) = (last.line.cluster, judged.0 == Relation::Restored);
-            has_moved = line.is_restored
-                && resumed.is_none()
-                && Observation::of(backup).has_moved_from(&Observation::of(last.line.end));
+            start = match line.is_restored {
+                true => Start::Restored {
+                    has_moved: Observation::of(backup)
+                        .has_moved_from(&Observation::of(last.line.end)),
+                },
+                false => Start::Replaces(last.line.number),
+            };
             if let Some(known) =
                 resumed.or(Some(last).filter(|it| it.relation == Relation::Continues))
             {
-                line = Line { end: backup, ..known.line };
+                (line, start) = (Line { end: backup, ..known.line }, Start::Continues);
             }
         } else if let Some(other) = comparisons.first() {
             (judged, self.state.peak) = ((other.relation, other.evidence), None);
             // A file may be of any cluster, so it does not show that the name is shared.
             if !other.line.end.is_of_live_cluster() || other.evidence == Evidence::Missing {
-                line.cluster = other.line.cluster;
+                (line.cluster, start) = (other.line.cluster, Start::Replaces(other.line.number));
             }
         }
         if let Some(record) = &backup.lineage {
             self.state.clone_from(&record.state);
-        } else if let Some(loss) = self.pinned.iter().find(|loss| loss.after.backup == backup.id) {
+        } else if let Some(loss) =
+            self.annotations.pinned.iter().find(|loss| loss.after.backup == backup.id)
+        {
             self.state.losses.0.retain(|known| known.after.backup != backup.id);
             self.state.losses.add(loss.clone());
         }
@@ -127,7 +137,7 @@ impl<'a> Tracer<'a> {
         self.lines.insert(0, line);
         self.seen.push(backup);
         self.lineage.newest = Some(summary);
-        self.lineage.steps.push(Step::new(backup, (line.number, line.cluster), has_moved));
+        self.lineage.steps.push(Step::new(backup, position, (line.number, line.cluster), start));
         Some(judged)
     }
 
@@ -189,7 +199,7 @@ impl<'a> Tracer<'a> {
         {
             (relation, evidence) = (Relation::RolledBack, Evidence::ClusterId);
         } else if let Some((lost, evidence)) =
-            self.end_restored_losses(backup, summary.time, last.line.end)
+            self.end_restored_loss(backup, summary.time, last.line.end)
         {
             (self.state.recovered, self.state.peak) = (Some(summary.time), None);
             // The restored point may be much older than the last one before the loss.
@@ -225,39 +235,44 @@ impl<'a> Tracer<'a> {
     fn accept_return(&mut self, backup: &Manifest, last: &Comparison<'a>, to: Line<'a>) -> bool {
         let [own, left, resumed] = [backup, last.line.end, to.end].map(Observation::of);
         let losses = &mut self.state.losses.0;
+        // Both clusters still have their data, so this is a shared name instead of a loss.
+        let is_elsewhere = own.has_moved_from(&left) && !own.has_moved_from(&resumed);
         if let Some(at) = losses.iter().position(|it| it.is_open() && it.before.backup == to.end.id)
         {
-            // An emptied etcd can also seem to continue its old line, so every key must be back.
+            // An emptied etcd can also seem to continue its old line, so only leased keys may be gone.
             let (keys, before) = backup.etcd.count_keys().pair_with(to.end.etcd.count_keys());
-            let is_back = last.evidence == Evidence::KubernetesUid
-                && last.relation == Relation::Reset
+            let leased = to.end.etcd.count_keys().leased_keys.unwrap_or(0);
+            let is_back = is_elsewhere
+                || last.evidence == Evidence::KubernetesUid && last.relation == Relation::Reset
                 || keys >= before
                     && resumed
                         .compare_keys(&own)
-                        .is_some_and(|it| it.survivors > 0 && it.gone == 0);
-            if is_back {
-                let later = losses.split_off(at);
-                losses.extend(later.into_iter().filter(|loss| !loss.is_open()));
+                        .is_some_and(|it| it.survivors > 0 && it.gone as u64 <= leased);
+            if !is_back {
+                return false;
             }
-            return is_back;
+            let away = last.line.end.position().duration_since(losses.remove(at).after.time);
+            // Otherwise the data since the loss was in use, and is now lost itself.
+            return is_elsewhere || away < OUTAGE_MAX;
         }
         let end = to.end.position();
         let mut is_after_loss = false;
         for loss in losses.iter_mut().filter(|it| it.restored > Some(end) && it.after.time <= end) {
             is_after_loss = true;
             // The restore was a rehearsal elsewhere, so it has not ended the loss.
-            if own.has_moved_from(&left) && !own.has_moved_from(&resumed) {
+            if is_elsewhere {
                 loss.restored = None;
             }
         }
         let served = self.state.recovered.map(|time| last.line.end.position().duration_since(time));
-        last.line.is_restored
-            && last.relation != Relation::Continues
-            && to.number < last.line.number
-            && served.is_some_and(|served| served <= ROLLBACK_WITHIN)
-            && !is_after_loss
-            && !own.lacks_most_of(&left)
-            && !own.lacks_most_of(&resumed)
+        is_elsewhere
+            || last.line.is_restored
+                && last.relation != Relation::Continues
+                && to.number < last.line.number
+                && served.is_some_and(|served| served <= ROLLBACK_WITHIN)
+                && !is_after_loss
+                && !own.lacks_most_of(&left)
+                && !own.lacks_most_of(&resumed)
     }
 
     /// Data from before a restore has other IDs, like restored data, but an earlier line has them.
@@ -266,9 +281,8 @@ impl<'a> Tracer<'a> {
         self.lines.iter().any(|line| own.has_origin_of(&Observation::of(line.end)))
     }
 
-    /// Ends the first open loss whose data the backup has restored, and all later ones. Returns
-    /// the last backup before it.
-    fn end_restored_losses(
+    /// Ends the open loss whose last backup, or a later point, was restored. Returns that backup.
+    fn end_restored_loss(
         &mut self,
         backup: &Manifest,
         time: Timestamp,
@@ -279,11 +293,16 @@ impl<'a> Tracer<'a> {
         // A reset changes the Kubernetes UID, so ask without it whether there was a restore.
         let (relation, evidence) =
             relate(&Observation { kubernetes_uid: None, ..last.clone() }, &own, None);
-        let at = self.state.losses.0.iter().position(|loss| {
+        let origin = own.profile.and_then(|profile| profile.restore);
+        let matching = self.state.losses.0.iter_mut().filter(|loss| {
             let has_keys = own.keys.is_some_and(|keys| !keys.lacks_most_of(loss.before.counts));
             let before = self.seen.iter().rfind(|seen| seen.id == loss.before.backup);
             let follows_restore = relation == Relation::Restored;
+            let inherited = before.and_then(|it| it.etcd.profile.as_ref()?.restore);
+            let restored_up_to =
+                origin.filter(|it| Some(*it) != inherited).map_or(own.revision, |it| it.from);
             loss.is_open()
+                && restored_up_to >= loss.before.revision
                 && before.map_or(follows_restore && has_keys, |before| {
                     let before = Observation::of(before);
                     let is_restored = follows_restore
@@ -291,11 +310,11 @@ impl<'a> Tracer<'a> {
                             && !own.has_origin_of(&last);
                     is_restored && has_data_of(&before, &own, &last, has_keys)
                 })
-        })?;
-        for loss in self.state.losses.0[at..].iter_mut().filter(|loss| loss.is_open()) {
-            loss.restored = Some(time);
-        }
-        Some((self.state.losses.0[at].before, evidence))
+        });
+        // Lines can share their first keys, and the restored one ends nearest to the point.
+        let loss = matching.max_by_key(|loss| loss.before.revision)?;
+        loss.restored = Some(time);
+        Some((loss.before, evidence))
     }
 
     fn follow_key_count(&mut self, before: BackupSummary, after: BackupSummary) {
@@ -353,7 +372,8 @@ impl<'a> Tracer<'a> {
         if let Some(last) = losses.iter().rposition(is_confirmed) {
             losses.drain(..=last);
         }
-        losses.retain(|loss| !loss.has_expired(now));
+        let alone = &self.annotations.confirmed_alone;
+        losses.retain(|loss| !loss.has_expired(now) && !alone.contains(&loss.after.backup));
     }
 }
 
@@ -374,7 +394,7 @@ fn has_data_of(
         (Relation::RolledBack, _) if restored.has_origin_of(before) => false,
         _ if descends_from(last) && !(descends_from(before) && has_keys) => false,
         _ => match before.compare_keys(restored) {
-            Some(keys) if keys.common + keys.foreign > 0 => keys.common > keys.foreign,
+            Some(keys) if keys.survivors + keys.contradictions > 0 => keys.shows_descent(),
             _ => has_keys,
         },
     }

@@ -123,6 +123,23 @@ impl Listing {
         self.find_with_losses(target, &self.lineage.losses, now)
     }
 
+    /// Like [`find`](Self::find), for a command that protects data: `latest` is the last usable
+    /// backup, even if it follows a loss or has a lower revision than an earlier one.
+    pub fn find_to_protect(
+        &self,
+        target: &Target,
+        now: Timestamp,
+    ) -> Result<FoundBackup<'_>, FindError> {
+        let found = self.find_with_losses(target, &Losses::default(), now)?;
+        let fallen = found.fallen.as_ref().filter(|_| *target == Target::Newest);
+        let later = fallen.and_then(|fallen| self.get(fallen.newest));
+        let later =
+            later.filter(|it| it.unfit_reason().is_none() && !it.manifest.etcd.is_doubted());
+        let backup = later.unwrap_or(found.backup);
+        let loss = self.find_loss_for(&self.lineage.losses, &backup.manifest, false);
+        Ok(FoundBackup { backup, fallen: loss.or(found.fallen), ..found })
+    }
+
     /// Like [`find`](Self::find), for a caller that also knows the losses in history.
     pub fn find_with_losses(
         &self,

@@ -30,7 +30,7 @@ use super::{ListedBackup, Listing, find::latest_start};
 use crate::{
     BackupId, ClusterName, Manifest, Repository, RepositoryError,
     layout::backups_folder,
-    lineage::{Loss, Losses, Observation, Relation, list_misdated, relate},
+    lineage::{Loss, Losses, Observation, Relation, list_misdated, relate, shorten},
     newness::Newness,
 };
 use advice::{Advice, advise};
@@ -72,20 +72,35 @@ pub struct FallenRevision {
     pub loss: Option<Box<ReportedLoss>>,
 }
 
-/// The first loss that must be restored or confirmed.
+/// The latest loss that must be restored or confirmed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReportedLoss {
     /// What happened.
     pub loss: Loss,
-    /// The backup whose confirmation ends this loss and all later ones.
+    /// The backup whose confirmation ends this loss.
     pub confirmed_by: BackupId,
+    /// The other open losses, the latest first, each with such a backup.
+    pub earlier: Vec<(Loss, BackupId)>,
+}
+
+impl ReportedLoss {
+    /// All open losses, the latest first, each with the backup that confirms it.
+    pub fn list(&self) -> impl Iterator<Item = (&Loss, BackupId)> {
+        let earlier = self.earlier.iter().map(|(loss, id)| (loss, *id));
+        std::iter::once((&self.loss, self.confirmed_by)).chain(earlier)
+    }
 }
 
 impl FallenRevision {
     /// What to do about it.
     pub fn advice(&self) -> Advice {
-        if let Some(ReportedLoss { loss, confirmed_by }) = self.loss.as_deref() {
-            return loss.advice(*confirmed_by);
+        // Most callers have not listed the history, which the last point before the loss needs.
+        if let Some(reported) = &self.loss {
+            let advice = advise!(
+                "`lifeboat status` names the last point before that; if the change was intended, \
+                 confirm it: `lifeboat prune --first-after-reset {}`"
+            );
+            return advice.about(shorten(reported.confirmed_by));
         }
         advise!(
             "check whether etcd lost data; if so, restore the last point before \
@@ -110,9 +125,8 @@ impl FallenRevision {
 
 impl fmt::Display for FallenRevision {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if let Some(ReportedLoss { loss, confirmed_by: last }) = self.loss.as_deref() {
-            let again =
-                if *last == loss.after.backup { "" } else { "; it has lost data again since" };
+        if let Some(ReportedLoss { loss, earlier, .. }) = self.loss.as_deref() {
+            let again = if earlier.is_empty() { "" } else { "; an earlier loss is open too" };
             return write!(f, "{loss}{again}");
         }
         write!(
@@ -131,9 +145,9 @@ impl fmt::Display for FallenRevision {
 impl Listing {
     /// Describes the loss that is reported, if there is one.
     pub fn describe_loss(&self, losses: &Losses) -> Option<FallenRevision> {
-        let (loss, last) = (losses.find_reported()?, losses.list_open().next_back()?);
-        let newest = self.lineage.newest.unwrap_or(last.after);
-        let confirmed = self.get(last.after.backup).map_or(newest.backup, ListedBackup::id);
+        let mut open = losses.list_open().rev().map(|it| (it.clone(), self.find_first_after(it)));
+        let (loss, confirmed_by) = open.next()?;
+        let newest = self.lineage.newest.unwrap_or(loss.after);
         Some(FallenRevision {
             newest: newest.backup,
             newest_revision: newest.revision,
@@ -141,8 +155,14 @@ impl Listing {
             highest: loss.before.backup,
             highest_revision: loss.before.revision,
             highest_started: loss.before.time,
-            loss: Some(Box::new(ReportedLoss { loss: loss.clone(), confirmed_by: confirmed })),
+            loss: Some(Box::new(ReportedLoss { loss, confirmed_by, earlier: open.collect() })),
         })
+    }
+
+    /// The first stored backup after the loss.
+    pub(crate) fn find_first_after(&self, loss: &Loss) -> BackupId {
+        let later = self.backups.iter().filter(|it| it.manifest.position() >= loss.after.time);
+        later.min_by_key(|it| it.manifest.position()).map_or(loss.after.backup, ListedBackup::id)
     }
 
     /// The loss that a restore of `base` must warn of: any, if the latest point was requested.
@@ -152,7 +172,7 @@ impl Listing {
         base: &Manifest,
         is_latest: bool,
     ) -> Option<FallenRevision> {
-        losses.find_reported().filter(|loss| is_latest || loss.precedes(base))?;
+        losses.list_open().find(|loss| is_latest || loss.precedes(base))?;
         self.describe_loss(losses)
     }
 
@@ -176,7 +196,8 @@ impl Listing {
             .iter()
             .filter(|backup| backup.manifest.started <= latest && !misdated.contains(&backup.id()));
         let newest = begun.max_by_key(|backup| (backup.manifest.started, backup.id()))?;
-        newest.fallen_below(self.backups.iter())
+        let fallen = newest.fallen_below(self.backups.iter());
+        fallen.filter(|it| !self.lineage.has_related([it.highest, it.newest]))
     }
 
     /// Returns true if a stored note says that the cluster began anew after that time.
@@ -274,7 +295,7 @@ impl ListedBackup {
 }
 
 /// Finds timelines, dates the data, and puts the newest first.
-pub(super) fn sort_newest_first(backups: &mut [ListedBackup], began_anew: &[BackupId]) {
+pub(crate) fn sort_newest_first(backups: &mut [ListedBackup], began_anew: &[BackupId]) {
     // A name has whole seconds only, but it is there when the backup is gone.
     let start = |id: &BackupId| {
         let backup = backups.iter().find(|backup| backup.id() == *id);

@@ -51,7 +51,9 @@ impl<'t> SearchWindow<'t> {
         let is_missing = !read.iter().any(|backup| self.target.admits(backup));
         let is_shared = (read.iter().filter_map(|backup| backup.manifest.other_cluster))
             .any(|other| unread.contains(&other));
+        let mut records = read.iter().filter_map(|backup| backup.manifest.lineage.as_ref());
         if is_missing
+            || records.any(|record| record.losses().find_reported().is_some())
             || is_shared
             || may_hide_loss(read, &unread)
             || self.may_be_surpassed(read, &unread)

@@ -4,8 +4,8 @@ use super::*;
 use units::Revision;
 
 #[derive(Clone, Default)]
-struct Disk {
-    revision: i64,
+pub(super) struct Disk {
+    pub(super) revision: i64,
     /// The stamp of each key, and whether it has a lease.
     keys: BTreeMap<String, (KeyStamp, bool)>,
     restore: Option<RestoreOrigin>,
@@ -15,7 +15,7 @@ struct Disk {
 }
 
 impl Disk {
-    fn put(&mut self, name: String, has_lease: bool) {
+    pub(super) fn put(&mut self, name: String, has_lease: bool) {
         self.revision += 1;
         let new =
             KeyStamp { created: self.revision, name_length: name.len(), version: 0, modified: 0 };
@@ -30,22 +30,22 @@ impl Disk {
 }
 
 #[derive(Default)]
-struct Site {
-    disk: Disk,
-    saved: Disk,
-    host: u32,
-    hours: i64,
+pub(super) struct Site {
+    pub(super) disk: Disk,
+    pub(super) saved: Disk,
+    pub(super) host: u32,
+    pub(super) hours: i64,
     is_old_release: bool,
     prunes: bool,
-    manifests: Vec<Manifest>,
-    annotations: Annotations,
+    pub(super) manifests: Vec<Manifest>,
+    pub(super) annotations: Annotations,
     /// The backup that followed `good`.
     good: Option<BackupId>,
 }
 
 impl Site {
     /// Starts with 100 routes and ten heartbeat keys, and runs the words of the script.
-    fn run(script: &str, prunes: bool) -> Self {
+    pub(super) fn run(script: &str, prunes: bool) -> Self {
         let mut site = Self { prunes, ..Self::default() };
         site.disk.revision = 1;
         for word in format!("routes beats {script}").split(' ') {
@@ -54,12 +54,12 @@ impl Site {
         site
     }
 
-    fn now(&self) -> Timestamp {
+    pub(super) fn now(&self) -> Timestamp {
         "2026-01-01T00:00:00Z".parse::<Timestamp>().unwrap()
             + SignedDuration::from_hours(self.hours)
     }
 
-    fn take(&mut self, word: &str) {
+    pub(super) fn take(&mut self, word: &str) {
         let disk = &mut self.disk;
         match word {
             "routes" => (0..100).for_each(|n| disk.put(format!("/routes/{n}"), false)),
@@ -105,7 +105,7 @@ impl Site {
         }
     }
 
-    fn back_up(&mut self) -> BackupId {
+    pub(super) fn back_up(&mut self) -> BackupId {
         self.hours += 1;
         let Disk { revision, keys, restore, id, other_entries } = &self.disk;
         let text =
@@ -166,6 +166,8 @@ fn losses_last_until_they_are_restored_or_confirmed() {
         ("b empty b confirm routes good empty b b b b", Some(Reset)),
         // The volume is mounted again.
         ("b save empty b b b swap b b b b", None),
+        ("sessions b save empty b swap expire few b b b b", None),
+        ("b save empty beats b month beats good swap b b b b", Some(Reset)),
         ("b save empty b swap beats good swap b b b b", Some(Reset)),
         ("b save empty beats b b b restore b b b b month b", None),
         ("save b routes b restore-unbumped b b b b", None),
@@ -182,7 +184,9 @@ fn losses_last_until_they_are_restored_or_confirmed() {
         ("good save empty beats b restore new-host b swap first-host b b b b", Some(Reset)),
         // The emptied etcd repeats the first writes, but lacks a few later ones.
         ("empty beats b confirm few good empty b beats beats b b b b", Some(Reset)),
-        ("empty beats b confirm save routes good empty b restore b b", Some(Deleted)),
+        // An older point is restored.
+        ("empty beats b confirm save routes good empty b restore b b", Some(Reset)),
+        ("save b few good empty b restore b b b b", Some(Reset)),
         ("good delete b b b month b", Some(Deleted)),
         ("b delete-one good delete-some b delete b b b b month b", Some(Deleted)),
         ("b delete-some good confirm delete b b b b", Some(Deleted)),
@@ -194,7 +198,8 @@ fn losses_last_until_they_are_restored_or_confirmed() {
             let site = Site::run(script, prunes);
             let (lineage, newest) = (site.trace(), site.manifests.last().unwrap());
             let losses = &lineage.losses;
-            let loss = losses.find_reported().or(losses.list_deletions(newest, site.now()).next());
+            let loss =
+                losses.list_open().next().or(losses.list_deletions(newest, site.now()).next());
             let found = loss.map(|loss| (loss.kind, Some(loss.before.backup)));
             assert_eq!(found, expected.map(|kind| (kind, site.good)), "{script} ({prunes})");
             assert!(loss.is_none() || site.manifests.iter().any(|it| Some(it.id) == site.good));
@@ -230,7 +235,7 @@ fn nightly_resets_hold_the_first_loss_and_the_last_three() {
     let site = Site::run(&format!("good{}", String::from_iter(nights)), true);
     let lineage = site.trace();
     assert_eq!(lineage.losses.list_open().count(), 4);
-    assert_eq!(lineage.losses.find_reported().map(|it| it.before.backup), site.good);
+    assert_eq!(lineage.losses.list_open().next().map(|it| it.before.backup), site.good);
     assert!(site.manifests.len() <= 4 * 2 + 3, "{}", site.manifests.len());
 }
 
@@ -246,7 +251,7 @@ fn unknown_values_of_a_later_release_count_as_a_loss() {
     let json = serde_json::to_string(&site.manifests).unwrap();
     let json = json.replace("\"reset\"", "\"later\"").replace(":\"revision\"", ":\"later\"");
     let lineage = trace(&serde_json::from_str::<Vec<Manifest>>(&json).unwrap());
-    assert_eq!(lineage.losses.find_reported().map(|it| it.kind), Some(LossKind::Unknown));
+    assert_eq!(lineage.losses.list_open().next().map(|it| it.kind), Some(LossKind::Unknown));
 }
 
 #[test]

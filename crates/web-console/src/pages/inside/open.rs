@@ -62,6 +62,7 @@ pub(super) fn read_options(scope: &Scope) -> (ReadOptions, Warnings) {
         spool_dir: options.spool_dir.clone(),
         notices: Notices::new(move |notice| receiver.add(notice.to_warning())),
         keyring: options.keyring.as_ref().map(|(keyring, _)| keyring.clone()),
+        is_for_viewing: true,
     };
     (options, warnings)
 }

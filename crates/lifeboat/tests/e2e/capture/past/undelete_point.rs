@@ -35,7 +35,12 @@ fn choose_with(cluster: &Cluster, target: &str, is_consulted: bool) -> (i64, Str
         let repository = repository::Repository::open(store).await.unwrap();
         let inspector = Inspector {
             source: Source::Repository(repository, "prod".parse().unwrap()),
-            options: ReadOptions { spool_dir: cluster.folder().into(), notices, keyring: None },
+            options: ReadOptions {
+                spool_dir: cluster.folder().into(),
+                notices,
+                keyring: None,
+                is_for_viewing: false,
+            },
             identities: Arc::new(codec::Identities::none),
             watch: Arc::new(|_| backup::Watcher::none()),
             etcd_prefix: None,
