@@ -205,7 +205,7 @@ impl HistoryAccess {
         let (losses, is_latest) = (&losses, *point == RestorePoint::Latest);
         let find_lines =
             || catalog.find_several_lines(listing, (&stretches, losses), Some(&this_host()), now);
-        let several_lines = is_latest.then(find_lines).flatten().map(Box::new);
+        let several_lines = is_latest.then(find_lines).flatten();
         let from = Candidates { catalog, listing, stretches: &stretches, losses, ranked: &ranked };
         let mut chosen = match (&target, point) {
             (_, RestorePoint::Fixed(base, revision)) => {
@@ -237,8 +237,9 @@ impl HistoryAccess {
         let base = &chosen.backup.manifest;
         chosen.precedes_loss = losses.list_open().any(|loss| !loss.precedes(base));
         chosen.fallen = listing.find_loss_for(losses, base, is_latest).or(chosen.fallen);
-        if several_lines.is_some() {
-            return Ok(ChosenPoint { several_lines, ..chosen });
+        if is_latest && let Some(lines) = self.check_lines(several_lines, &chosen, &from, now).await
+        {
+            return Ok(ChosenPoint { several_lines: Some(Box::new(lines)), ..chosen });
         }
         let uncertain = losses.list_open().filter(|loss| !loss.is_certain());
         let deletion = uncertain.chain(losses.list_deletions(base, now)).find(|loss| {

@@ -123,7 +123,7 @@ impl HistoryError {
             ),
             Self::SeveralLines(_) => (
                 FailureKind::Refused,
-                advise!("run it again with one of these points; `lifeboat status` explains why there are several"),
+                advise!("run it again with one of these points; see also `lifeboat status`"),
             ),
             Self::SharedName(shared) => (FailureKind::Failed, shared.advice()),
             Self::Spool { .. } | Self::Build(_) => (

@@ -25,6 +25,7 @@ mod fixed_point;
 mod key_loss;
 mod key_search;
 mod key_trend;
+mod lines;
 mod mark;
 mod members;
 mod missing;

@@ -122,6 +122,7 @@ impl Scene {
         let chosen =
             self.access.choose_point(&point.parse().unwrap(), at(9000), &warn).await.unwrap();
         chosen.fallen.iter().for_each(|fallen| warn(fallen.to_string()));
+        chosen.several_lines.iter().for_each(|lines| warn(lines.summarize()));
         Choice {
             timeline: chosen.replay.as_ref().map_or(0, |replay| replay.timeline.number),
             revision: chosen.revision().0,
@@ -171,7 +172,7 @@ async fn a_timeline_is_left_and_resumed_twice() {
     assert!(scene.choose(&time(55)).await.warnings.contains("timeline 2 may already"));
 
     scene.record(second, 180..230, BUMP + 5).await;
-    scene.expect("latest", (2, BUMP + 10), "").await;
+    scene.expect("latest", (2, BUMP + 10), "two lines of data").await;
     scene.expect(&time(147), (1, 108), "timeline 2 was live until").await;
 }
 
@@ -211,7 +212,7 @@ async fn a_copy_that_is_captured_next_to_the_original_does_not_replace_it() {
     scene.record(original, 0..100, 100).await;
     let copy = scene.begin("b", 42, BUMP, 50).await;
     scene.record(copy, 42..102, BUMP).await;
-    scene.expect("latest", (1, 110), "timeline 2 was live at the same time").await;
+    scene.expect("latest", (1, 110), "two lines of data").await;
     scene.expect(&time(73), (1, 107), "timeline 2 was also live").await;
     scene.expect(&time(27), (1, 103), "").await;
 }
@@ -360,7 +361,8 @@ async fn a_backup_of_a_copy_that_is_ahead_of_the_captured_cluster_is_not_taken_s
     let timeline = scene.begin("a", 0, 100, 50).await;
     scene.record(timeline, 0..50, 100).await;
     scene.back_up("a", 22, 108, 50);
-    assert!(scene.choose("latest").await.warnings.contains("had not yet reached revision 108"));
+    let warnings = scene.choose("latest").await.warnings;
+    assert!(warnings.contains("two lines of data") && warnings.contains("@105"), "{warnings}");
 
     scene.record(timeline, 50..100, 105).await;
     assert_eq!(scene.expect("revision:108", (1, 108), "").await.base, 100);

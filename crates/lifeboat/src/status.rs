@@ -203,7 +203,9 @@ fn render_rows(report: &StatusReport) -> Vec<Vec<String>> {
             None if status.find(FindingKind::DrillUnreadable).is_some() => "unknown".to_owned(),
             None => age(None),
         };
-        let kinds: Vec<_> = status.attention.iter().map(|finding| finding.kind.name()).collect();
+        let mut kinds: Vec<_> =
+            status.attention.iter().map(|finding| finding.kind.name()).collect();
+        kinds.dedup();
         vec![
             status.cluster.as_ref().map_or("-".to_owned(), ToString::to_string),
             status.repository.clone(),

@@ -43,6 +43,9 @@ impl Repository {
         if found.fallen.as_ref().is_some_and(|fallen| fallen.loss.is_none())
             || listing.began_anew.contains(&id)
             || listing.confirmed_alone.contains(&id)
+            || listing
+                .find_moved_cluster(None)
+                .is_some_and(|moved| moved.first.started() <= id.started())
             || listing.lineage.rollbacks.contains(&id)
         {
             return Ok(true);

@@ -217,12 +217,13 @@ pub(crate) fn check_keys(losses: &Losses, last: &ListedBackup, now: Timestamp) -
     Some(Finding::warning(FindingKind::KeyLoss, loss.to_string(), loss.advice(last.id())))
 }
 
-/// Warns the host of the original cluster that the latest backups are of a restored copy.
+/// Warns that the latest backups may be of a rehearsal.
 pub(crate) fn check_copy(listing: &Listing, expected: &Expectations) -> Option<Finding> {
-    let (moved, host) = (listing.find_moved_cluster(expected.adopted)?, expected.host.as_ref()?);
-    let original = listing.get(moved.original)?;
-    let help =
-        advise!("if the original is still in use, rename the copy, and run `lifeboat backup` here");
-    (original.manifest.host.as_ref() == Some(host))
-        .then(|| Finding::warning(FindingKind::ClusterNameShared, moved.to_string(), help))
+    let moved = listing.find_possible_rehearsal(expected.host.as_deref(), expected.adopted)?;
+    let help = advise!(
+        "if the original is still in use, rename the copy, and back up the original; otherwise \
+         confirm the move: `lifeboat prune --first-after-reset {}`"
+    );
+    let help = help.about(moved.first.to_string());
+    Some(Finding::warning(FindingKind::ClusterNameShared, moved.to_string(), help))
 }

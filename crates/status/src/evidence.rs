@@ -187,7 +187,8 @@ impl Evidence {
         let shared = [
             backups::check_name(listing, &stretches, expected),
             history::check_writers(facts),
-            backups::check_copy(listing, expected),
+            // Its confirmation would also cover an open loss.
+            backups::check_copy(listing, expected).filter(|_| losses.find_reported().is_none()),
         ];
         findings.extend(shared.into_iter().flatten().min_by_key(|finding| finding.severity));
         let mismatches = [

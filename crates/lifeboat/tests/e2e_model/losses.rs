@@ -174,10 +174,17 @@ impl World {
             return self.model.visit(life);
         }
         self.log("== Confirm");
-        let Some(finding) = self.list_findings().pop() else { return };
-        let help = finding["help"].as_str().unwrap();
-        let (_, command) = help.trim_end_matches('`').rsplit_once("lifeboat ").unwrap();
+        let Some(command) = self.list_confirmations().pop() else { return };
         self.back_up(None);
-        self.machine.run(command).ok();
+        self.machine.run(&command).ok();
+    }
+
+    /// The last command in the help of each finding.
+    pub(crate) fn list_confirmations(&self) -> Vec<String> {
+        let read = |finding: &Value| {
+            let help = finding["help"].as_str().unwrap();
+            help.trim_end_matches('`').rsplit_once("lifeboat ").unwrap().1.to_owned()
+        };
+        self.list_findings().iter().map(read).collect()
     }
 }

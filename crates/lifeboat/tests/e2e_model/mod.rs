@@ -5,6 +5,7 @@
 //! result must be correct, carry a warning, or be refused (`verdict`). See README.md for how
 //! to run more seeds. `losses` follows a loss of data in the same world. `promise` is a second model, of the protection verdict.
 
+mod choices;
 mod clock;
 mod etcd;
 mod losses;

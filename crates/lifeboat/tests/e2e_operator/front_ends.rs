@@ -23,6 +23,7 @@ wrong key count | damaged     | damaged     | damaged     | damaged     | damage
 wrong HashKV    | damaged     | damaged     | damaged     | damaged     | damaged     | damaged     | damaged
 upgraded to 3.6 | 3.6         | 3.6         | 3.6         | 3.6         | 3.6         | 3.6         | 3.6
 inexact point   | 3.6 inexact | 3.6 inexact | 3.6 inexact | 3.6 inexact | 3.6 inexact | 3.6 inexact | 3.6 inexact
+two lines       | asks        | asks        | asks        | asks        | asks        | asks        | 3.6 says so
 ";
 
 /// The only intended difference is `VerifyRequest::allow_checksums_only`: scheduled verification

@@ -3,11 +3,12 @@
 //! A line is a candidate until a recovery or a confirmation ends it: the current one, the one before
 //! each open loss, and each that [shares the name](super::sharing) with the current one.
 
-use super::{IN_USE_FOR, Loss, Losses, loss::name_point, sharing::Step};
+use super::{IN_USE_FOR, Loss, LossKind, Losses, loss::name_point, sharing::Step};
 use crate::{
     BackupId, ClusterName,
     history::{HistoryCatalog, Stretch},
     listing::{ListedBackup, Listing},
+    manifest::Source,
 };
 use jiff::{SignedDuration, Timestamp};
 use std::{cmp::Reverse, fmt};
@@ -28,14 +29,15 @@ pub struct DataLine {
     /// Until when the line is known to have been in use.
     pub until: Timestamp,
     /// The time of its oldest stored backup.
-    from: Timestamp,
-    host: Option<String>,
+    pub from: Timestamp,
+    /// The host that wrote the backup, escaped for printing.
+    pub host: Option<String>,
     /// The number of keys in the backup.
-    keys: u64,
+    pub keys: u64,
     /// The number of revisions in history after the backup.
-    later_writes: u64,
+    pub later_writes: u64,
     /// The loss that ended it.
-    end: Option<&'static str>,
+    pub end: Option<&'static str>,
 }
 
 /// `latest` is ambiguous, so the user must choose.
@@ -62,7 +64,8 @@ impl HistoryCatalog {
         let mut lines = search.list_clones();
         let has_clones = !lines.is_empty();
         let mut rivals = listing.list_rivals(stretches, None);
-        rivals.extend(listing.find_possible_original(host).cloned());
+        let original = listing.find_possible_rehearsal(host, None).map(|moved| moved.original);
+        rivals.extend(listing.lineage.steps.iter().rfind(|it| Some(it.id) == original).cloned());
         lines.extend(rivals.iter().filter_map(|step| search.find_end(step)));
 
         let open = Vec::from_iter(losses.list_open().filter(|loss| !search.is_deletion(loss)));
@@ -73,10 +76,7 @@ impl HistoryCatalog {
         }
         lines.extend(search.list_around_fall(now).into_iter().flatten());
         lines.extend(current);
-        lines.sort_by_key(|line| (Reverse(line.until), line.backup, line.end.is_none()));
-        lines.dedup_by_key(|line| (line.backup, line.revision));
-        let cluster = listing.cluster.clone();
-        (has_clones || lines.len() > 1).then_some(SeveralLines { cluster, lines, now })
+        Some(SeveralLines::new(listing, lines, now)).filter(|it| has_clones || it.lines.len() > 1)
     }
 }
 
@@ -92,8 +92,24 @@ impl Search<'_> {
         // After a long pause in the backups, the first one does not show when its data started.
         let due = loss.last_good_time().checked_add(IN_USE_FOR).unwrap_or(Timestamp::MAX);
         loss.is_certain()
+            && !self.may_follow_clone(loss)
             && self.listing.lineage.recovered < Some(loss.after.time)
             && current.until.duration_since(loss.after.time.min(due)) < OUTAGE_MAX
+    }
+
+    /// After a clone's backup, that of the original looks like a return to older data. The same
+    /// member was then backed up in another place, and is now back in an earlier one.
+    fn may_follow_clone(&self, loss: &Loss) -> bool {
+        let locate = |id| {
+            let manifest = &self.listing.get(id)?.manifest;
+            let Source::Live { member_id, endpoint, .. } = &manifest.source else { return None };
+            Some((member_id, (&manifest.host, endpoint)))
+        };
+        let (before, after) = (locate(loss.before.backup), locate(loss.after.backup));
+        let mut earlier = self.listing.backups.iter().filter(|it| !loss.precedes(&it.manifest));
+        loss.kind == LossKind::RolledBack
+            && before.zip(after).is_some_and(|(a, b)| a.0 == b.0 && a.1 != b.1)
+            && earlier.any(|backup| locate(backup.id()) == after)
     }
 
     /// Whether contiguous history shows that clients have deleted the keys.
@@ -114,7 +130,7 @@ impl Search<'_> {
 
     fn find_end_before(&self, loss: &Loss) -> Option<DataLine> {
         let history = loss.history.and_then(|end| Some((end.revision, end.until?)));
-        let line = self.describe(self.listing.find_last_before(loss)?, history);
+        let line = DataLine::new(self.listing, self.listing.find_last_before(loss)?, history);
         Some(DataLine { end: Some(loss.kind.describe()), ..line })
     }
 
@@ -126,7 +142,7 @@ impl Search<'_> {
         backups.retain(|it| it.manifest.started >= began && it.unfit_reason().is_none());
         backups.sort_by_key(|&it| (&it.manifest.host, Reverse(it.manifest.position())));
         backups.dedup_by(|a, b| a.manifest.host == b.manifest.host);
-        backups.into_iter().map(|backup| self.describe(backup, None)).collect()
+        backups.into_iter().map(|backup| DataLine::new(self.listing, backup, None)).collect()
     }
 
     /// A file with a lower revision is no loss, because it may be old data that was saved late.
@@ -147,11 +163,18 @@ impl Search<'_> {
     fn follow(&self, backup: &ListedBackup) -> DataLine {
         let stretch = self.find_stretch(backup.id());
         let reliable = stretch.filter(|it| !self.catalog.shared.contains(&it.timeline.start.id));
-        self.describe(backup, reliable.map(|it| (it.revisions.last, it.until())))
+        DataLine::new(self.listing, backup, reliable.map(|it| (it.revisions.last, it.until())))
     }
+}
 
-    fn describe(&self, backup: &ListedBackup, history: Option<(Revision, Timestamp)>) -> DataLine {
-        let (manifest, steps) = (&backup.manifest, &self.listing.lineage.steps);
+impl DataLine {
+    /// Describes a backup, with the revision and the time that `history` leads to from there.
+    pub fn new(
+        listing: &Listing,
+        backup: &ListedBackup,
+        history: Option<(Revision, Timestamp)>,
+    ) -> DataLine {
+        let (manifest, steps) = (&backup.manifest, &listing.lineage.steps);
         let (revision, until) = history.unwrap_or((manifest.etcd.revision, manifest.position()));
         let own = steps.iter().rfind(|step| step.id == manifest.id);
         let first = own.and_then(|own| steps.iter().find(|step| step.line == own.line));
@@ -167,9 +190,7 @@ impl Search<'_> {
             end: None,
         }
     }
-}
 
-impl DataLine {
     fn describe_keys(&self) -> String {
         match self.later_writes {
             0 => self.keys.to_string(),
@@ -180,6 +201,13 @@ impl DataLine {
 }
 
 impl SeveralLines {
+    /// Sorts the lines, and drops duplicates.
+    pub fn new(listing: &Listing, mut lines: Vec<DataLine>, now: Timestamp) -> Self {
+        lines.sort_by_key(|line| (Reverse(line.until), line.backup, line.end.is_none()));
+        lines.dedup_by_key(|line| (line.backup, line.revision));
+        Self { cluster: listing.cluster.clone(), lines, now }
+    }
+
     fn headline(&self) -> String {
         match self.lines.len() {
             ..=2 => format!("{} has two lines of data", self.cluster),

@@ -239,10 +239,14 @@ impl Listing {
         })
     }
 
-    /// The line before a recent move, if something suggests a rehearsal: the copy lacks data of
+    /// Finds a recent move that may be a rehearsal: the copy lacks data of
     /// the original's last backup, or `host` has backed up only the original.
-    pub(super) fn find_possible_original(&self, host: Option<&str>) -> Option<&Step> {
-        let moved = self.find_moved_cluster(None)?;
+    pub fn find_possible_rehearsal(
+        &self,
+        host: Option<&str>,
+        adopted: Option<Timestamp>,
+    ) -> Option<MovedCluster> {
+        let moved = self.find_moved_cluster(adopted)?;
         let (original, first) =
             (&self.get(moved.original)?.manifest, &self.get(moved.first)?.manifest);
         let restore = first.etcd.profile.as_ref().and_then(|profile| profile.restore);
@@ -250,7 +254,7 @@ impl Listing {
         let own = manifests.filter(|it| host.is_some() && it.host.as_deref() == host);
         let is_possible = restore.is_some_and(|it| it.from < original.etcd.revision)
             || own.map(Manifest::position).max().is_some_and(|last| last < first.position());
-        self.lineage.steps.iter().rfind(|step| is_possible && step.id == original.id)
+        is_possible.then_some(moved)
     }
 
     /// Finds a recent restore at other addresses that the latest backup follows.

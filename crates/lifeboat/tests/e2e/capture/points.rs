@@ -93,12 +93,13 @@ fn another_past_under_the_same_cluster_id_is_never_joined_to_the_recorded_one() 
     run(&cluster, "verify --all").ok();
     run(&cluster, "history mark b --remove").ok();
     run(&cluster, "prune --keep-last 1").ok();
-    restore_in_place(&mut cluster, "latest")
-        .stderr_has(&["of timeline 1", "has lost data again since"]);
+    let refused = run(&cluster, "export out.db").code_is(5).stderr_has(&["3 lines of data"]);
+    let oldest = refused.stderr.rsplit("--at ").next().unwrap().split(' ').next().unwrap();
+    restore_in_place(&mut cluster, oldest).stderr_has(&["of timeline 1"]);
     assert_eq!(
         cluster.etcdctl(["get", "", "--prefix"]).stdout,
         "a\nvalue\n",
-        "the latest point is the one before the first loss"
+        "the oldest candidate is the point before the first loss"
     );
 }
 

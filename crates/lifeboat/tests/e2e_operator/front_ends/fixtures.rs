@@ -48,6 +48,15 @@ impl Fixtures {
             "wrong HashKV" => falsify(&copy("intact"), "/etcd/hash_kv/hash"),
             "damaged" => flip_bit(&copy("intact").join("db.zst")),
             "no key, damaged" => flip_bit(&copy("encrypted").join("db.zst.age")),
+            "two lines" => {
+                copy_backdated(&copy("intact"), "2024-01-01T10:00Z".parse().unwrap());
+                edit_manifest(&list_backups(to)[0], |other| {
+                    other["etcd"]["cluster_id"] = json!("1");
+                    other["etcd"]["members"] = json!([]);
+                    other["source"]["endpoint"] = json!("http://other:2379");
+                    other["lineage"] = Value::Null;
+                });
+            }
             "keep-last 2" | "keep-daily 3" => {
                 let backup = copy("intact");
                 for time in ["01T10", "02T10", "02T12", "03T10"] {

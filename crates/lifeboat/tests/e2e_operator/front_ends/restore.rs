@@ -14,6 +14,8 @@ use testbed::{Port, Run};
 /// The default revision bump.
 const BUMP: i64 = 1_000_000_000;
 
+const TWO_LINES: &str = "two lines of data";
+
 struct Restored {
     /// Without the bump.
     revision: i64,
@@ -24,6 +26,7 @@ struct Restored {
 
 enum Refusal {
     Damaged,
+    Ambiguous,
     Other(String),
 }
 
@@ -47,9 +50,11 @@ pub(super) async fn restore(cell: &Cell<'_>) -> String {
         Ok(Restored { revision, .. }) if revision != latest => format!("revision {revision}"),
         Ok(Restored { version, shown, .. }) => {
             let minor = Vec::from_iter(version.split('.').take(2)).join(".");
-            if shown.contains("nearest") { minor + " inexact" } else { minor }
+            let note = |text, note| if shown.contains(text) { note } else { "" };
+            minor + note("nearest", " inexact") + note(TWO_LINES, " says so")
         }
         Err(Refusal::Damaged) => "damaged".to_owned(),
+        Err(Refusal::Ambiguous) => "asks".to_owned(),
         Err(Refusal::Other(output)) => output,
     }
 }
@@ -57,6 +62,7 @@ pub(super) async fn restore(cell: &Cell<'_>) -> String {
 fn check_exit(run: Run) -> Result<Run, Refusal> {
     match run.code {
         Some(0) => Ok(run),
+        Some(5) if run.stderr.contains(TWO_LINES) => Err(Refusal::Ambiguous),
         Some(3) => Err(Refusal::Damaged),
         _ => Err(Refusal::Other(run.to_string())),
     }
@@ -94,6 +100,24 @@ async fn by_operator(cell: &Cell<'_>, at: &str) -> Result<Restored, Refusal> {
         "confirm": name,
     });
     world.make::<EtcdRestore>(name, spec).await;
+    if cell.row == "two lines" {
+        let status = |it: &EtcdRestore| json!(it.status).to_string();
+        let waiting = world.wait_for(name, "a choice", |it| status(it).contains(TWO_LINES)).await;
+        let at = between(&status(&waiting), "end at ", " ").unwrap().to_owned();
+        let patch = json!({ "spec": { "source": { "store": { "at": at } } } }).to_string();
+        world.kubectl(&[
+            "-n",
+            waiting.metadata.namespace.as_ref().unwrap(),
+            "patch",
+            "etcdrestore",
+            name,
+            "--type=merge",
+            "-p",
+            &patch,
+        ]);
+        pods::job(world, name).await;
+        return Err(Refusal::Ambiguous);
+    }
     let volume = cell.path("volume");
     fs::create_dir(&volume).unwrap();
     let run = pods::run(world, &pods::job(world, name).await, "/volume", &volume).await;
