@@ -46,6 +46,7 @@ pub use report::{
     BaseOrigin, DatabaseCheck, Disagreement, LogLoss, ReachedPoint, Replayed, StateReport, TornTail,
 };
 pub use revisions::{
-    LoggedChange, LoggedRevision, RevisionsAbsent, visit_revisions, visit_revisions_after,
+    BackupHash, KnownData, LoggedChange, LoggedRevision, RevisionsAbsent, visit_revisions,
+    visit_revisions_after,
 };
 pub use save::{SavedOffline, save_offline, save_offline_to_file, save_offline_to_writer};

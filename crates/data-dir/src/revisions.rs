@@ -6,12 +6,19 @@ use crate::{
     files::MemberFiles,
     log::MemberLog,
     member::{StoppedMember, UseLog},
-    search::{Search, Sources},
+    report::BaseOrigin,
+    search::{FoundState, Search, Sources},
 };
 use bolt::{Db, Mapped};
-use etcd_apply::{Applied, ApplyError, WriteError, align_with_log, apply};
-use etcd_schema::{ClusterId, Lease, MemberId, ReadError, bucket};
-use std::{collections::HashMap, path::Path};
+use etcd_apply::{
+    Applied, ApplyError, WriteError, align_with_log, apply, consistent_index, has_last_write,
+    read_revision,
+};
+use etcd_schema::{ClusterId, Lease, MemberId, ReadError, bucket, hash_kv, records};
+use std::{
+    collections::HashMap,
+    path::{Path, PathBuf},
+};
 use units::Revision;
 
 /// All changes of one revision.
@@ -36,12 +43,39 @@ pub struct LoggedChange {
     pub lease_ttl: i64,
 }
 
+/// What identifies a cluster's data. IDs are not enough: etcd derives them from URLs and a token.
+#[derive(Debug, Default)]
+pub struct KnownData {
+    /// The cluster's members.
+    pub members: Vec<MemberId>,
+    /// Its backups that have keys, by revision. The latest one that the WAL covers is compared.
+    pub backups: Vec<BackupHash>,
+    /// Whether the caller compares the revision `joint` with its own record.
+    pub checks_joint: bool,
+    /// Where a replay is stored while it is hashed.
+    pub temp_dir: PathBuf,
+}
+
+/// The HashKV of a backup.
+#[derive(Debug)]
+pub struct BackupHash {
+    /// The backup's revision.
+    pub revision: Revision,
+    /// Its compact revision, if it has one.
+    pub compact_revision: Option<i64>,
+    /// The hash.
+    pub hash: u32,
+}
+
 /// Why a directory that can be read does not have the revisions that are wanted.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 pub enum RevisionsAbsent {
     /// None of its members is known.
     #[error("it belongs to another cluster")]
     OtherCluster,
+    /// Its content differs from a backup.
+    #[error("it has other data: its HashKV at revision {0} differs from the backup's")]
+    OtherData(Revision),
     /// The older ones are compacted, and purged from the log.
     #[error("it only goes back to revision {0}")]
     Purged(Revision),
@@ -55,12 +89,12 @@ pub enum RevisionsAbsent {
     NoAnchor,
 }
 
-/// Shows every revision after `joint`, and `joint` itself if it is still whole. The member may be running, and its cluster must
-/// have one of `members`.
+/// Shows every revision after `joint`, and `joint` itself if it is still whole. The member may be running, and its data must
+/// match what is `known`.
 pub fn visit_revisions(
     member: &StoppedMember,
     joint: Revision,
-    members: &[MemberId],
+    known: &KnownData,
     visit: &mut dyn FnMut(LoggedRevision),
 ) -> Result<Result<(), RevisionsAbsent>, OfflineError> {
     let sources = Sources::new(member, MemberFiles::open(member)?)?;
@@ -71,19 +105,65 @@ pub fn visit_revisions(
     };
     let reaches_joint =
         |history: &Applied<'_>| history.oldest_revision().is_ok_and(|oldest| oldest <= joint.0);
-    let history = Search::new(member, &sources)?.find_history(&mut drop, &reaches_joint)?.applied;
-    let mut read = || {
-        let oldest = Revision(history.oldest_revision()?);
-        if !history.members()?.iter().any(|found| members.contains(&found.id)) {
-            return Ok(Err(RevisionsAbsent::OtherCluster));
-        }
-        if oldest > joint {
-            return Ok(Err(RevisionsAbsent::Purged(oldest)));
-        }
-        let clock = Clock::read(&history, sources.files.segment_times())?;
-        group_changes(&history, joint.max(oldest.saturating_add(1)), &clock, visit).map(Ok)
-    };
-    read().map_err(|error| OfflineError::of_apply(member, error))
+    let state = Search::new(member, &sources)?.find_history(&mut drop, &reaches_joint)?;
+    let (history, failed) = (&state.applied, |error| OfflineError::of_apply(member, error));
+    let oldest = Revision(history.oldest_revision().map_err(|error| failed(error.into()))?);
+    let members = history.members().map_err(|error| failed(error.into()))?;
+    if !members.iter().any(|found| known.members.contains(&found.id)) {
+        return Ok(Err(RevisionsAbsent::OtherCluster));
+    }
+    if oldest > joint {
+        return Ok(Err(RevisionsAbsent::Purged(oldest)));
+    }
+    if history.revision > joint.0
+        && let Err(absent) = known.compare(member, &state, oldest, joint)?
+    {
+        return Ok(Err(absent));
+    }
+    let clock = Clock::read(history, sources.files.segment_times()).map_err(failed)?;
+    group_changes(history, joint.max(oldest.saturating_add(1)), &clock, visit)
+        .map(Ok)
+        .map_err(failed)
+}
+
+impl KnownData {
+    /// Compares a replay, which covers the revisions from `oldest`, with the stored data.
+    fn compare(
+        &self,
+        member: &StoppedMember,
+        state: &FoundState<'_>,
+        oldest: Revision,
+        joint: Revision,
+    ) -> Result<Result<(), RevisionsAbsent>, OfflineError> {
+        let failed = |error| OfflineError::of_apply(member, error);
+        let base = &state.applied.base;
+        let log = state.stretch.as_ref().map(|it| it.entries.clone()).unwrap_or_default();
+        let index = consistent_index(base).map_err(failed)?;
+        // Records that the replay took from a backup show nothing about the member.
+        let is_borrowed = matches!(state.report.base, BaseOrigin::Backup(_))
+            && !has_last_write(base, &log.up_to(index)).map_err(failed)?;
+        let base_revision = read_revision(base).map_err(|error| failed(error.into()))?;
+        let is_own = |revision: Revision| !is_borrowed || revision.0 > base_revision;
+        // A backup can have the last write before the WAL records its commit.
+        let mut replay = apply(base, log.after(index), &mut |_, _| {}).map_err(failed)?;
+        let backup = self.backups.iter().rfind(|it| {
+            it.revision.0 <= replay.revision
+                && it.compact_revision.unwrap_or(1) >= oldest.0
+                && is_own(it.revision)
+        });
+        let checks_joint = self.checks_joint && oldest < joint && is_own(joint);
+        let Some(backup) = backup.filter(|it| it.revision > joint || !checks_joint) else {
+            return Ok(if checks_joint { Ok(()) } else { Err(RevisionsAbsent::NoAnchor) });
+        };
+        replay.compact_revision = backup.compact_revision;
+        let file = write_temporary(&replay, member, &self.temp_dir)?;
+        let hash = || {
+            let keys = Db::open(&file).ok()?.bucket(bucket::KEY).ok()??;
+            hash_kv(|| records(&keys), backup.compact_revision, Some(backup.revision.0)).ok()
+        };
+        let is_same = hash().is_some_and(|found| found.hash == backup.hash);
+        Ok(if is_same { Ok(()) } else { Err(RevisionsAbsent::OtherData(backup.revision)) })
+    }
 }
 
 /// Shows every revision after `state`, which need not know its raft index. This works when the log no
@@ -105,7 +185,10 @@ pub fn visit_revisions_after(
     let own = Db::open(files.database_bytes()).ok();
     let mut has_anchor = false;
     for stretch in &log.stretches {
-        let anchor = later.into_iter().chain(&own).find(|db| stretch.continue_database(db).is_ok());
+        // The member's own database cannot show that the member has the data of `state`.
+        let is_related = has_last_write(state, &stretch.entries).map_err(failed)?;
+        let own = own.as_ref().filter(|_| is_related);
+        let anchor = later.into_iter().chain(own).find(|db| stretch.continue_database(db).is_ok());
         has_anchor |= anchor.is_some();
         let Some(aligned) = align_with_log(state, stretch, anchor).map_err(failed)? else {
             continue;

@@ -160,6 +160,14 @@ fn search_by_overlap<'a>(
     Ok(is_certain.then_some((index, leases)))
 }
 
+/// Whether one of the entries may have written the last revision of `state`.
+///
+/// # Errors
+/// When the database is damaged, or the log has an unknown entry.
+pub fn has_last_write<'a>(state: &Db<'a>, entries: &Entries<'a>) -> Result<bool, ApplyError> {
+    Ok(!list_candidates(state, entries)?.is_empty())
+}
+
 /// Lists the indexes of the entries that may have written the last revision of the state.
 fn list_candidates<'a>(state: &Db<'a>, entries: &Entries<'a>) -> Result<Vec<u64>, ApplyError> {
     let revision = read_revision(state)?;

@@ -59,7 +59,7 @@ mod txn;
 mod v2;
 mod witnesses;
 
-pub use align::align_with_log;
+pub use align::{align_with_log, has_last_write};
 pub use applied::{Applied, GUESSED_TTL_SECONDS};
 pub use apply::{apply, apply_cluster_changes, consistent_index, read_revision};
 pub use change::Change;

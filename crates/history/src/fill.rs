@@ -4,8 +4,8 @@ use crate::{BlockDraft, Change, HistoryAccess, HistoryError, RevisionChanges, ru
 use backup::Watcher;
 use codec::Encoding;
 use data_dir::{
-    LoggedRevision, OfflineError, RevisionsAbsent, StoppedMember, visit_revisions,
-    visit_revisions_after,
+    BackupHash, KnownData, LoggedRevision, OfflineError, RevisionsAbsent, StoppedMember,
+    visit_revisions, visit_revisions_after,
 };
 use etcd_schema::MemberId;
 use jiff::Timestamp;
@@ -71,7 +71,7 @@ impl HistoryAccess {
         match self.fill_from_backup(&gap, &bases, member.clone()).await {
             // The log does not reach back to a backup that can be read. That is no damage.
             Err(HistoryError::Member(error)) if matches!(*error, OfflineError::NoState { .. }) => {}
-            Ok(Err(RevisionsAbsent::Purged(_))) => {}
+            Ok(Err(RevisionsAbsent::Purged(_) | RevisionsAbsent::NoAnchor)) => {}
             filled => return filled?.map_err(|why| gap.explain(why)),
         }
         self.fill_from_history(&gap, timeline, &bases, member)
@@ -92,14 +92,22 @@ impl HistoryAccess {
             .flat_map(|base| &base.etcd.members)
             .filter_map(|member| MemberId::parse_key(member.id.as_bytes()).ok())
             .collect();
+        // Manifests have the hashes, so the comparison needs no private key.
+        let with_keys = bases.iter().map(|base| &base.etcd).filter(|etcd| etcd.live_keys > 0);
+        let backups = with_keys.map(|etcd| BackupHash {
+            revision: etcd.revision,
+            compact_revision: Some(etcd.hash_kv.compact_revision.0).filter(|it| *it > 0),
+            hash: etcd.hash_kv.hash,
+        });
+        let (checks_joint, temp_dir) = (gap.previous.fingerprint != 0, self.spool_dir.clone());
+        let known = KnownData { members, backups: backups.collect(), checks_joint, temp_dir };
         let base = bases.iter().rfind(|base| base.etcd.revision <= after && has_raft_index(base));
         if let Some(base) =
             base.filter(|base| base.encryption.is_none() || !self.identities.is_empty())
         {
             member.bases.push(Arc::new(self.fetch_verified(base).await?));
         }
-        self.store_revisions(gap, move |visit| visit_revisions(&member, after, &members, visit))
-            .await
+        self.store_revisions(gap, move |visit| visit_revisions(&member, after, &known, visit)).await
     }
 
     /// Replays history up to the gap, and applies the rest of the log to that.

@@ -3,7 +3,9 @@
 use crate::e2e::{
     assert_true_state, back_up, lay_out, repairs::run_repair, salvage::zero_pages, save,
 };
-use data_dir::{BaseOrigin, Disagreement, OfflineError, StoppedMember, glance, visit_revisions};
+use data_dir::{
+    BaseOrigin, Disagreement, KnownData, OfflineError, StoppedMember, glance, visit_revisions,
+};
 use etcd_apply::Change;
 use etcd_raftfiles::{
     raftpb::{Entry, HardState},
@@ -132,8 +134,9 @@ fn a_member_keeps_its_data_after_force_new_cluster() {
 
         // The WAL of a running member is not taken for its history.
         let running = StoppedMember::new(cluster.members()[0].data_dir(), None);
-        let ids = [MemberId(read_wal(&idle).metadata.node_id)];
-        let visited = visit_revisions(&running, Revision(compacted), &ids, &mut drop);
+        let members = vec![MemberId(read_wal(&idle).metadata.node_id)];
+        let known = KnownData { members, checks_joint: true, ..KnownData::default() };
+        let visited = visit_revisions(&running, Revision(compacted), &known, &mut drop);
         assert!(!matches!(visited, Ok(Ok(()))), "{release:?}");
         cluster.stop(0);
         let image = DiskImage::take(&cluster.members()[0]);

@@ -146,6 +146,36 @@ fn a_hole_is_filled_from_the_log_of_a_running_member() {
 }
 
 #[test]
+fn fill_rejects_another_etcd_with_equal_ids() {
+    for writes_before_base in [0, 3] {
+        let mut cluster = Cluster::builder(Etcd::V3_5).members(1).security(Security::Plain).start();
+        let write = |cluster: &Cluster, key, count| (0..count).for_each(|_| cluster.put(key, "1"));
+        write(&cluster, "other", 12);
+        cluster.stop(0);
+        cluster.set_data_aside();
+        cluster.start(0);
+        write(&cluster, "own", writes_before_base);
+        // No command gets the private key.
+        let recipient = format!("--recipient {}", age::x25519::Identity::generate().to_public());
+        let fill = |dir: &str| run(&cluster, &format!("history fill {dir}/m1 {recipient}"));
+        let capture = || {
+            RunningCapture::start(&cluster, &format!("--segment-age 1s {recipient}"))
+                .wait_until_stored(&cluster, cluster.revision());
+        };
+        capture();
+        assert_eq!(fill("data.old.1").code_is(1).stdout, "");
+
+        write(&cluster, "own", 4);
+        cluster.etcdctl(["compaction", &cluster.revision().to_string()]);
+        write(&cluster, "own", 1);
+        capture();
+        assert_eq!(fill("data.old.1").code_is(1).stderr_has(&["has other data"]).stdout, "");
+        assert!(fill("data").ok().stdout.contains("added revisions"));
+        assert_eq!(read_status(&cluster)["timelines"][0]["holes"], serde_json::json!([]));
+    }
+}
+
+#[test]
 fn a_new_recipient_brings_a_new_base() {
     let cluster = Cluster::builder(Etcd::V3_6).members(1).security(Security::Plain).start();
     for reason in ["the timeline had no base backup", "encrypted to different recipients"] {
