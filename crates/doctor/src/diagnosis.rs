@@ -7,7 +7,7 @@ use crate::{
     facts::{MemberFacts, Observations},
     files,
     finding::{Cause, Finding, Severity},
-    logs, membership, objects, stability,
+    logs, membership, objects, runs, stability,
 };
 use advice::FailureKind;
 use jiff::Timestamp;
@@ -65,6 +65,7 @@ impl Diagnosis {
             cluster::diagnose_availability,
             certificates::diagnose_access,
             stability::diagnose,
+            runs::diagnose,
         ] {
             diagnose(seen, &mut findings);
         }

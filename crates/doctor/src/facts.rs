@@ -53,6 +53,8 @@ pub(crate) struct MemberFacts {
     pub(crate) certificates: CertificateFacts,
     pub(crate) address: AddressFacts,
     pub(crate) log: LogFacts,
+    /// The description of an unfinished recovery run on its host, and the hint for it.
+    pub(crate) unfinished_run: Option<(String, String)>,
     /// Checks of this member that were not made, and why.
     pub(crate) unchecked: Vec<String>,
 }

@@ -120,6 +120,8 @@ pub enum Cause {
     NeverCompacted,
     /// Much of the database file is free space.
     Fragmented,
+    /// A recovery run has locked the host, and has not ended.
+    RecoveryUnfinished,
     /// The repository has no recent usable backup.
     NoRecentBackup,
 }

@@ -35,6 +35,7 @@ mod objects;
 mod process;
 mod remote;
 mod request;
+mod runs;
 mod settings;
 mod stability;
 #[cfg(test)]

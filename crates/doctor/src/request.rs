@@ -6,7 +6,7 @@ use crate::{
     files::{self, OwnerFix},
     live::{self, Watch},
     local::LocalMember,
-    logs, objects, process,
+    logs, objects, process, runs,
 };
 use etcd_live::{ConnectOptions, Connection, Connector, Credentials, Endpoint, one_line};
 use etcd_schema::MemberId;
@@ -168,6 +168,7 @@ pub(crate) async fn read_host_facts(
         files::read(member);
         data::read(member);
         address::read(member);
+        runs::read(member);
     };
     let limit = deadline.saturating_duration_since(Instant::now()).max(process::LIMIT);
     let read_log = move |member: &mut MemberFacts| logs::read(member, limit);

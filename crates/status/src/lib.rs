@@ -15,7 +15,7 @@
 //! metrics, alerts, hooks and conditions without further code.
 //!
 //! **Invariant:** it writes nothing, decrypts nothing and does not contact etcd.
-//! **Invariant:** except for `host` and `sheet`, the judgement is a pure function of the facts, the
+//! **Invariant:** except for `host`, `runs` and `sheet`, the judgement is a pure function of the facts, the
 //! expectations and the time.
 
 mod backups;
@@ -30,6 +30,7 @@ mod judge;
 mod keys;
 mod read;
 mod report;
+mod runs;
 mod sheet;
 
 #[cfg(test)]
@@ -45,3 +46,4 @@ pub use report::{
     BackedUpCluster, ClusterStatus, Finding, FindingKind, LastBackup, LastDrill, PointSource,
     RestorablePoint, Severity, StatusReport, UnconfiguredCluster,
 };
+pub use runs::find_unfinished_run;

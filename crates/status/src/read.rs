@@ -106,12 +106,14 @@ impl StatusSource {
             None => Expectations::default(),
         };
         expected.stale_after = stale_after.or(expected.stale_after);
-        let evidence = match (configured, &self.store) {
+        let mut evidence = match (configured, &self.store) {
             (Some((cluster, repository)), Ok(store)) => {
                 Evidence::on_this_host(facts, cluster, (repository, store.url()), &expected, now)
             }
             _ => Evidence::new(facts, &expected, now),
         };
+        let data_dir = configured.and_then(|(cluster, _)| cluster.local_data_dir());
+        evidence.findings.extend(crate::find_unfinished_run(Some(cluster.as_str()), data_dir));
         judge(cluster, &self.name, &evidence, &expected, now)
     }
 

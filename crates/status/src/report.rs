@@ -241,6 +241,8 @@ pub enum FindingKind {
     RepositoryOnEtcdDisk,
     /// etcd has keys in its v2 store, which no backup contains.
     V2Keys,
+    /// A recovery run has locked this host, and has not ended.
+    RecoveryUnfinished,
 }
 
 impl FindingKind {

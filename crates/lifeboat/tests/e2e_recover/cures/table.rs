@@ -12,6 +12,7 @@ const MANUAL: &[(Cause, &str)] = &[
     (UnknownEndpoint, "not a fault of etcd: the argument is wrong"),
     (HostUnreachable, "not a fault of etcd: SSH does not work"),
     (NoRecentBackup, "the cures are those of `lifeboat status`"),
+    (RecoveryUnfinished, "the command of the run must be repeated"),
     (DiskError, "the disk must be repaired or replaced"),
     (DiskStalled, "the disk must become faster"),
     (SlowDisk, "the disk must become faster"),
