@@ -22,6 +22,7 @@ mod select_run;
 mod sheet;
 mod status;
 mod target;
+mod unfinished;
 mod workloads;
 
 use crate::{context::CommandContext, output, report::Failure};

@@ -361,8 +361,13 @@ impl Journal {
     }
 
     /// Whether the start of this step was recorded.
-    pub(crate) fn has_begun(&self, step: &str) -> Result<bool, JournalError> {
+    pub fn has_begun(&self, step: &str) -> Result<bool, JournalError> {
         Ok(self.lines()?.iter().any(|line| line.is(JournalLineKind::Begin, step)))
+    }
+
+    /// Whether the run may have started etcd with the new data.
+    pub fn has_started_cluster(&self) -> Result<bool, JournalError> {
+        self.has_begun("start-etcd")
     }
 
     /// Whether the run has stopped etcd or one of its clients.

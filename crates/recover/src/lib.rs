@@ -76,7 +76,7 @@ pub use rescue::{
 };
 pub use run::{
     Fleet, HostProgress, HostStatus, RecoveryRun, RollbackOutcome, RollbackStage, RunError,
-    RunEvent, RunReport, RunWatcher, VerifiedCluster,
+    RunEvent, RunReport, RunStanding, RunWatcher, VerifiedCluster,
 };
 pub use runbook::{
     PlanDetail, describe_built_data, describe_membership, describe_rollback, list_old_data,

@@ -28,6 +28,7 @@ mod event;
 mod fleet;
 mod hashing;
 mod lifecycle;
+mod outdated;
 mod ownership;
 mod program;
 mod replace;
@@ -43,6 +44,7 @@ pub use error::RunError;
 pub use event::{RunEvent, RunWatcher};
 pub use fleet::Fleet;
 pub use lifecycle::RollbackStage;
+pub use outdated::RunStanding;
 pub use report::{HostProgress, RunReport};
 pub use rollback::RollbackOutcome;
 pub use status::HostStatus;
@@ -114,7 +116,17 @@ impl RecoveryRun<'_> {
             if step.id == RESUME_BACKUPS {
                 // A repository has one writer at a time.
                 for part in &step.hosts {
-                    let step = RunStep { hosts: vec![part.clone()], ..step.clone() };
+                    // The verdict of an earlier attempt may no longer hold.
+                    let dir = self.plan.script_frame(&self.fleet.hosts[part.host]).run_dir();
+                    let mut part = part.clone();
+                    part.check = "[ \"${is_checked-}\" = yes ]".into();
+                    part.run = format!(
+                        "rm -f {dir}/protected\n\
+                         [ ! -e {dir}/notes ] || sed -i '/^NOT PROTECTED/,$d' {dir}/notes\n\
+                         {}\nis_checked=yes",
+                        part.run
+                    );
+                    let step = RunStep { hosts: vec![part], ..step.clone() };
                     self.run_step_on_hosts(&step, built).await?;
                 }
                 return Ok(());

@@ -21,7 +21,7 @@ use hosts::{
     facts::RunOutcome,
     quote_path,
     shell::{CLAIM_STEP, sync_file},
-    spec::ResolvedHost,
+    spec::{ResolvedHost, Service},
 };
 use services::start_client_steps;
 use std::path::Path;
@@ -209,6 +209,41 @@ fn change_objects_step(plan: &RecoveryPlan, builders: &[StepBuilder<'_>]) -> Run
 pub(crate) fn test_has_new_data(plan: &RecoveryPlan, host: &ResolvedHost) -> String {
     let builder = StepBuilder::new(0, plan, host);
     if builder.joins() { "true".to_owned() } else { builder.test_has_new_data() }
+}
+
+/// A script that prints which data the host has: `old`, `new`, or `lost` if the run's data is gone.
+/// It prints nothing while the run keeps etcd stopped, or if a disk is not mounted.
+pub(crate) fn query_data_state(
+    plan: &RecoveryPlan,
+    host: &ResolvedHost,
+    has_started: bool,
+) -> String {
+    let builder = StepBuilder::new(0, plan, host);
+    let (etcd, run_dir) = (builder.etcd_shell(), &builder.run_dir);
+    let is_held = match host.service {
+        Service::Systemd(_) => etcd.test_is_stopped(),
+        Service::StaticPod(_) => {
+            format!("[ -e {} ] && {}", etcd.kept_manifest_path(), etcd.test_is_stopped())
+        }
+        Service::Command(_) => "false".to_owned(),
+    };
+    let disks = builder.required_disks().into_iter();
+    let disks: String = disks.map(|it| disks::test_mounted(it) + " || return 0\n").collect();
+    // A reinstalled host has no journal.
+    let was_installed = has_started && plan.gets_new_data(host) && !builder.joins();
+    plan.script_frame(host).read_only_script(&format!(
+        "{disks}if [ -e {run_dir}/filling ] || {{ ! {} && {is_held}; }}; then :\n\
+         elif {}; then echo new\n\
+         elif {was_installed} || grep -qsE ' done (swap-in|join-)' {run_dir}/journal; then echo lost\n\
+         else echo old; fi",
+        builder.test_started(),
+        builder.test_swapped(),
+    ))
+}
+
+/// Commands that remove new data that was never moved into place.
+pub(crate) fn remove_staged_data(plan: &RecoveryPlan, host: &ResolvedHost) -> String {
+    StepBuilder::new(0, plan, host).remove_partial_data()
 }
 
 /// Commands that create the parent folders of the new directories.

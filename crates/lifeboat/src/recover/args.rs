@@ -27,6 +27,10 @@ pub(super) struct ClusterArgs {
     #[arg(skip)]
     pub(super) discovered: Arc<OnceLock<DiscoveredCluster>>,
 
+    /// The unfinished run that a new plan supersedes.
+    #[arg(skip)]
+    pub(super) outdated: Option<String>,
+
     #[command(flatten)]
     pub(super) runs: RunsArgs,
 }

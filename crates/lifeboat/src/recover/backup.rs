@@ -333,6 +333,11 @@ impl BackupArgs {
         Ok(())
     }
 
+    /// Whether `--at` selects a point other than the latest.
+    pub(super) fn has_point(&self) -> bool {
+        self.at.as_ref().is_some_and(|at| at.point != RestorePoint::Latest)
+    }
+
     /// Whether a flag names the backup.
     fn is_named(&self) -> bool {
         self.backup.is_some() || self.repository.repo.is_some()

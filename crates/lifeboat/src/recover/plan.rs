@@ -140,6 +140,7 @@ impl PlanArgs {
         }
         let serving = ServingCluster::find(&survey.answers);
         let mut plan = self.backup.plan_restore(spec, survey, chosen, agent)?;
+        plan.disregard_run(self.cluster.outdated.as_deref());
         (plan.setups, plan.files_only) = (found.setups, files_only);
         self.backup.add_keys(&mut plan, source.as_mut(), None, None)?;
         if files_only {

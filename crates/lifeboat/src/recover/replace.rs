@@ -9,6 +9,7 @@ use super::{
     preflight::check_plan,
     progress_view::show_progress,
     run::{explain_broken_run, explain_stop},
+    unfinished::NextAttempt,
 };
 use crate::{context::CommandContext, interrupt::Interrupt, output, report::Failure};
 use jiff::Timestamp;
@@ -64,14 +65,25 @@ pub(crate) struct ReplaceArgs {
 }
 
 impl ReplaceArgs {
-    pub(super) fn run(self, context: &CommandContext, next: &NextCommands) -> Result<(), Failure> {
+    pub(super) fn run(
+        mut self,
+        context: &CommandContext,
+        next: &NextCommands,
+    ) -> Result<(), Failure> {
         let begun = Instant::now();
         self.discover.make_spec_file(context, self.cluster.file(), None, false)?;
         let spec = self.cluster.load_spec()?;
         let runs = self.cluster.runs.open_store()?;
         let lock = runs.lock_cluster(&spec.cluster)?;
+        let Self { program, patience, .. } = &self;
+        self.cluster.outdated =
+            NextAttempt { runs: &runs, program, patience, backup: None, allows_healthy: false }
+                .find_outdated(&spec.cluster, next, |_| Some(spec.clone()))?;
         let interrupt = Interrupt::watch()?;
-        let unfinished = runs.find_resumable(&spec.cluster, Some(&self.member))?;
+        let unfinished = match self.cluster.outdated {
+            Some(_) => None,
+            None => runs.find_resumable(&spec.cluster, Some(&self.member))?,
+        };
         let fleet = self.patience.connect(&spec)?;
         let request = ReplaceRequest {
             member: &self.member,
@@ -99,7 +111,8 @@ impl ReplaceArgs {
             }
             (plan, journal)
         } else {
-            let plan = unless_interrupted(&interrupt, request.plan(spec, &runs))?;
+            let mut plan = unless_interrupted(&interrupt, request.plan(spec, &runs))?;
+            plan.disregard_run(self.cluster.outdated.as_deref());
             if self.dry_run {
                 print_runbook(&plan, self.verbose)?;
                 return check_plan(&plan, &self.cluster);
@@ -107,6 +120,7 @@ impl ReplaceArgs {
             stderr_text!("{}", render_summary(&plan, Timestamp::now()));
             check_plan(&plan, &self.cluster)?;
             confirm_by_name(&plan, "continue", self.yes, &interrupt)?;
+            self.cluster.close_outdated(&runs, &fleet, &interrupt)?;
             let journal = runs.begin_run(&plan)?;
             (plan, journal)
         };

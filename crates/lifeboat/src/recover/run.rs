@@ -14,6 +14,7 @@ use super::{
     rescue::fetch_member_data,
     sheet::SheetArgs,
     target::Target,
+    unfinished::NextAttempt,
     workloads::{add_repeats, print_remaining_work},
 };
 use crate::{
@@ -114,8 +115,10 @@ impl RunArgs {
         let target =
             Target::select(context, &self.cluster, &self.discover, &mut self.backup, false)?;
         let runs = self.cluster.runs.open_store()?;
-        if self.dry_run {
-            let Some(plan) = runs.find_resumable(&target.name, None)? else {
+        let lock = (!self.dry_run).then(|| runs.lock_cluster(&target.name)).transpose()?;
+        let resumable = self.find_resumable(&runs, &target, next)?;
+        let Some(lock) = lock else {
+            let Some(plan) = resumable else {
                 let suspends_jobs = self.suspend_jobs == Some(true);
                 let Self { cluster, discover, backup, program, patience, verbose, sheet, .. } =
                     self;
@@ -127,12 +130,11 @@ impl RunArgs {
             self.backup.rescue.resolve_member(&plan.spec)?;
             self.backup.check_same_source(&plan, next)?;
             return print_runbook(&plan, self.verbose);
-        }
-        let lock = runs.lock_cluster(&target.name)?;
+        };
         let interrupt = Interrupt::watch()?;
         let mut hold = None;
         let mut fleet;
-        let (plan, journal, source) = match runs.find_resumable(&target.name, None)? {
+        let (plan, journal, source) = match resumable {
             Some(plan) if plan.files_only != self.sheet.files_only => {
                 let how = if plan.files_only { "with" } else { "without" };
                 let message =
@@ -191,6 +193,23 @@ impl RunArgs {
         Ok(())
     }
 
+    /// Finds the unfinished run, unless it is outdated.
+    fn find_resumable(
+        &mut self,
+        runs: &RunStore,
+        target: &Target,
+        next: &NextCommands,
+    ) -> Result<Option<RecoveryPlan>, Failure> {
+        let Self { program, patience, backup, discover, .. } = &*self;
+        let (backup, allows_healthy) = (Some(backup), self.even_though_healthy);
+        self.cluster.outdated = NextAttempt { runs, program, patience, backup, allows_healthy }
+            .find_outdated(&target.name, next, |plan| target.current_spec(plan, discover))?;
+        match self.cluster.outdated {
+            Some(_) => Ok(None),
+            None => Ok(runs.find_resumable(&target.name, None)?),
+        }
+    }
+
     /// Inspects the cluster, plans the run and begins it. `hold` gets what keeps its point from being pruned.
     fn begin_run(
         &self,
@@ -224,6 +243,7 @@ impl RunArgs {
             return Err(refused);
         }
         let mut plan = self.backup.plan_restore(spec, survey, chosen, agent)?;
+        plan.disregard_run(self.cluster.outdated.as_deref());
         (plan.setups, plan.files_only) = (found.setups, files_only);
         plan.kubernetes.suspends_jobs = self.suspend_jobs == Some(true);
         plan.by = Some(runs.current_holder()?);
@@ -240,6 +260,7 @@ impl RunArgs {
             self.yes || self.sheet.is_unattended(&plan, may_split),
             interrupt,
         )?;
+        self.cluster.close_outdated(runs, fleet, interrupt)?;
         let journal = runs.begin_run(&plan)?;
         journal.record_preparation("survey", surveyed_in);
         Ok((plan, journal, source))

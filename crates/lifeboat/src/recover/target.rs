@@ -97,12 +97,9 @@ impl Target {
         if let Some(spec) = self.file {
             return Ok(spec);
         }
-        let (mut spec, ssh) = (plan.spec.clone(), discover.ssh_settings());
-        let hosts: BTreeSet<_> = spec.hosts.iter().map(|it| it.host.clone()).collect();
-        let named =
-            discover.discover.iter().cloned().chain(discover.list_replacements()?.into_keys());
-        let named: BTreeSet<_> = named.collect();
-        if !named.is_empty() && hosts != named {
+        discover.list_replacements()?;
+        let Some(spec) = self.current_spec(plan, discover) else {
+            let hosts = list_hosts(&plan.spec);
             return Err(Failure::new(
                 Exit::Refused,
                 format!(
@@ -115,11 +112,7 @@ impl Target {
                     super::NextCommands::for_cluster(cluster).rollback(&plan.run)
                 ),
             ));
-        }
-        if ssh != SshSettings::default() {
-            (spec.ssh.user, spec.ssh.config, spec.ssh.options) =
-                (ssh.user, ssh.config, ssh.options);
-        }
+        };
         let (setups, warnings) = (plan.setups.clone(), Vec::new());
         cluster.discovered.get_or_init(|| DiscoveredCluster {
             spec: spec.clone(),
@@ -127,6 +120,28 @@ impl Target {
             warnings,
         });
         Ok(spec)
+    }
+
+    /// The cluster of an unfinished run with this command's settings, unless it names other hosts.
+    pub(super) fn current_spec(
+        &self,
+        plan: &RecoveryPlan,
+        discover: &DiscoverArgs,
+    ) -> Option<ClusterSpec> {
+        let hosts = list_hosts(&plan.spec);
+        if let Some(spec) = &self.file {
+            let is_same =
+                list_hosts(spec) == hosts || plan.clone().with_current_spec(spec.clone()).is_ok();
+            return is_same.then(|| spec.clone());
+        }
+        let (mut spec, ssh) = (plan.spec.clone(), discover.ssh_settings());
+        if ssh != SshSettings::default() {
+            (spec.ssh.user, spec.ssh.config, spec.ssh.options) =
+                (ssh.user, ssh.config, ssh.options);
+        }
+        let replacing = discover.list_replacements().unwrap_or_default().into_keys();
+        let named: BTreeSet<_> = discover.discover.iter().cloned().chain(replacing).collect();
+        (named.is_empty() || named == hosts).then_some(spec)
     }
 
     fn explain(&self, error: DiscoveryError, backup: &BackupArgs) -> Failure {
@@ -160,6 +175,10 @@ impl Target {
         };
         Failure { help: Some(help(&error) + &more), ..error.into() }
     }
+}
+
+fn list_hosts(spec: &ClusterSpec) -> BTreeSet<String> {
+    spec.hosts.iter().map(|it| it.host.clone()).collect()
 }
 
 /// The command that recovers the cluster on `host`, by default this one, in place of a member.

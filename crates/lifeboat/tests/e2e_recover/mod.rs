@@ -24,6 +24,7 @@ mod rescue;
 mod secrets;
 mod sheet;
 mod sizes;
+mod unfinished;
 mod unusual_hosts;
 mod wal_dir;
 mod whole;

@@ -65,7 +65,7 @@ impl RecoveryRun<'_> {
     pub async fn survey_if_unchanged(
         &self,
     ) -> Result<Option<Vec<(String, AgentAnswer)>>, RunError> {
-        if self.journal.has_stopped_services()? && !self.is_unchanged().await {
+        if self.journal.has_stopped_services()? && !self.runs_old_data().await {
             return Ok(None);
         }
         let mut answers = self.fleet.survey_members(&self.plan.agent).await?;

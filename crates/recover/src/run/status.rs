@@ -164,11 +164,13 @@ impl RecoveryRun<'_> {
         }
     }
 
-    /// Whether every member runs with its old data, because the run has replaced none or because somebody has put them back.
-    pub async fn is_unchanged(&self) -> bool {
+    /// Whether any member runs with its old data, because the run has replaced none or because somebody has put them back.
+    pub(super) async fn runs_old_data(&self) -> bool {
         let found = self.inspect_status().await;
-        found.iter().all(|(_, status)| {
-            status.as_ref().is_ok_and(|status| status.data == "old" && status.is_etcd_running())
+        found.iter().any(|(_, status)| {
+            status
+                .as_ref()
+                .is_ok_and(|status| status.data_in_place() == "old" && status.is_etcd_running())
         })
     }
 

@@ -28,6 +28,8 @@ impl RecoveryRun<'_> {
             true => None,
             false => Some(ExpectedHash { revision: built.revision, hash_kv: hashes.hash_kv }),
         };
+        verified.not_compared =
+            expected.is_none().then_some("an earlier attempt restored and started it");
         let revision = expected.map(|expected| expected.revision);
         let may_deny = built.lacks_etcd_user(self.plan);
         if may_deny && self.wait_for_denial(step).await? {

@@ -49,7 +49,7 @@ impl StepBuilder<'_> {
     }
 
     /// Removes new data that are incomplete.
-    fn remove_partial_data(&self) -> String {
+    pub(super) fn remove_partial_data(&self) -> String {
         let workshop =
             self.dirs.restore_dir().map(|(folder, _)| format!(" {}", quote_path(&folder)));
         format!("rm -rf {}{}", self.quoted_new_dirs(), workshop.unwrap_or_default())
