@@ -369,6 +369,11 @@ impl Host {
         self.cable.plug_in();
     }
 
+    /// Cuts all connections between this host and `other`, as a firewall would.
+    pub fn isolate_from(&self, other: &Self) {
+        run(&format!("ip -n {} route add unreachable {}", self.cable.namespace, other.address()));
+    }
+
     /// Leaves so many bytes free on its disk.
     #[track_caller]
     pub fn fill_disk(&self, leave_bytes: u64) {
