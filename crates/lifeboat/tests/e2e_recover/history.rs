@@ -62,12 +62,16 @@ fn a_continued_run_and_hosts_that_pull_restore_the_planned_point() {
         proxy.seen().into_iter().filter(|(request, _)| request.is("PUT", "/marks/restore-"));
     assert!(holds.count() >= 2, "the point is held by the plan, and not only by the fetch");
     Run::of(&mut history(&["mark", "good", "--remove"])).ok();
+    let plan_latest = || Run::of(&mut recover_at("run", "latest", "--dry-run"));
+    plan_latest()
+        .code_is(5)
+        .stderr_has(&["--at mark:good, not latest", "lifeboat recover rollback"]);
     write_and_mark("later", "good");
     capture.kill();
+    plan_latest().ok().stderr_has(&["is outdated: the cluster has accepted writes"]);
 
     for (at, more, flag) in [
         ("mark:bad", "--allow-healthy", "--at mark:good, not mark:bad"),
-        ("latest", "--dry-run", "--at mark:good, not latest"),
         ("mark:good", "--backup-cluster=other", "--backup-cluster prod, not other"),
         ("mark:good", "--bump-revision=0", "--bump-revision 1000000000, not 0"),
     ] {

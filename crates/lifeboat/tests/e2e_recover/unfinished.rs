@@ -40,7 +40,8 @@ fn unfinished_run_does_not_take_over_a_later_outage() {
     site.recover_to_protected("").stderr_has(&["the backups have later data"]);
     assert_eq!(read(), "second\n");
 
-    for (outage, reason) in [(EMPTY, "no longer has the data"), (DAMAGE, "has damaged data")] {
+    let outages = [(EMPTY, "no longer has the data"), (DAMAGE, "has damaged data")];
+    for (outage, reason) in outages.into_iter().take(testbed::sample_or_exhaustive(1, 2)) {
         break_at_end("--allow-healthy");
         write(reason);
         host.ssh("lifeboat status --json | grep recovery_unfinished");
@@ -55,7 +56,7 @@ fn unfinished_run_does_not_take_over_a_later_outage() {
     // A resumed run keeps the later writes, and checks the protection again.
     break_at_end("--allow-healthy");
     write("last");
-    host.ssh("rm /etc/lifeboat/key.txt && echo broken >/etc/lifeboat/key.txt");
+    host.ssh("rm /etc/lifeboat/key.txt");
     let run = site.recover("").ok().stderr_has(&["resuming run", "NOT PROTECTED"]);
     assert!(!run.stdout.contains("Protected") && !run.stdout.contains("matching"), "{run}");
     assert_eq!(read(), "last\n");
