@@ -4,8 +4,10 @@
 //! mishaps and cures some of them (`mishaps`), takes each host's verdict, and then recovers on new
 //! hosts (`recovery`). See CONTRIBUTING.md for how to run more seeds.
 
+mod incidents;
 mod losses;
 mod mishaps;
+mod printed;
 mod recovery;
 mod site;
 

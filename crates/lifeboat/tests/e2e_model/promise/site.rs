@@ -14,7 +14,8 @@ pub(super) const KEY_FILE: &str = "/etc/lifeboat/key.txt";
 /// The service's directories. They are file systems of their own, so they can fill up alone.
 pub(super) const SERVICE_DIRECTORIES: &str = "/var/lib/lifeboat /var/cache/lifeboat";
 
-const CLOCK_VARIABLES: &str = "LD_PRELOAD=/opt/clock/clock.so CLOCK_OFFSET_LINK=/opt/clock/clock";
+pub(super) const CLOCK_VARIABLES: &str =
+    "LD_PRELOAD=/opt/clock/clock.so CLOCK_OFFSET_LINK=/opt/clock/clock";
 
 pub(super) struct Site<'a> {
     pub(super) setup: &'a Setup,
@@ -70,13 +71,6 @@ impl<'a> Site<'a> {
     pub(super) fn start(setup: &'a Setup, (s3, endpoint): (&'a S3, &str), seed: u64) -> Self {
         let hosts = Hosts::start(if seed.is_multiple_of(7) { 3 } else { 1 });
         let release = Etcd::RELEASES[usize::try_from(seed).unwrap() % Etcd::RELEASES.len()];
-        let add_clock = |host: &Host| {
-            host.write("/opt/clock/clock.so", fs::read(&setup.clock_library).unwrap());
-            // At its low priority, the daemon would lose the processor to those who wait for it.
-            let drop_in = format!("[Service]\nNice=-10\nEnvironment={CLOCK_VARIABLES}\n");
-            host.write("/etc/systemd/system/lifeboat.service.d/clock.conf", drop_in);
-            Clock::new(&setup.clock_library, &host.path("/opt/clock"))
-        };
         // If the probe succeeds twice, Lifeboat sends no conditions, and the server overwrites.
         let script = move |request: &Request| match request.is("PUT", ".lifeboat-probe") {
             true if !seed.is_multiple_of(2) => Fault::Answer(200),
@@ -87,7 +81,7 @@ impl<'a> Site<'a> {
             s3,
             prefix: format!("seed-{seed}"),
             release,
-            clocks: hosts.iter().map(add_clock).collect(),
+            clocks: hosts.iter().map(|host| add_clock(setup, host)).collect(),
             etcd: EtcdOnHosts::builder(release).start(&hosts),
             proxy: FaultProxy::at(hosts.gateway(), endpoint, script),
             hosts,
@@ -235,6 +229,15 @@ impl<'a> Site<'a> {
         }
         text
     }
+}
+
+/// Installs the clock of the daemon, and of commands that have [`CLOCK_VARIABLES`].
+pub(super) fn add_clock(setup: &Setup, host: &Host) -> Clock {
+    host.write("/opt/clock/clock.so", fs::read(&setup.clock_library).unwrap());
+    // At its low priority, the daemon would lose the processor to those who wait for it.
+    let drop_in = format!("[Service]\nNice=-10\nEnvironment={CLOCK_VARIABLES}\n");
+    host.write("/etc/systemd/system/lifeboat.service.d/clock.conf", drop_in);
+    Clock::new(&setup.clock_library, &host.path("/opt/clock"))
 }
 
 /// The test build takes long to parse the system's root certificates, so only one remains.
