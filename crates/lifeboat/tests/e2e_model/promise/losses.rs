@@ -4,6 +4,7 @@
 use super::{
     Outcome,
     mishaps::{BACKUP, RESTART, replace_data, run_with_etcd_stopped},
+    printed::{find_point, list_candidates},
     run_seed,
     site::{Site, run_lifeboat},
 };
@@ -85,6 +86,12 @@ fn run(site: &mut Site, mishap: Mishap, has_daemon: bool) -> Outcome {
         site.members().iter().for_each(|host| _ = host.ssh(RESTART));
     }
     let arguments = printed.split('`').next().unwrap();
+    if mishap != Mishap::MassDeletion {
+        // After a month, the user could want either line of data.
+        let refusal = run_lifeboat(host, "export /srv/latest.db");
+        let is_listed = |point| list_candidates(&refusal).contains(&point);
+        assert!(find_point(arguments).is_some_and(is_listed), "{status}{refusal}");
+    }
     if let [only] = site.members() {
         run_lifeboat(only, &format!("recover{arguments} --yes")).ok();
     } else {
