@@ -38,6 +38,20 @@ async fn read_kubernetes_uid(connection: &Connection) -> Result<Option<String>, 
     Ok(None)
 }
 
+/// Describes a running cluster that takes the place of the `stored` one.
+fn observe_live<'a>(stored: &Observation<'a>, revision: Revision, id: &'a str) -> Observation<'a> {
+    let Observation { peer_urls, endpoint, host, .. } = stored.clone();
+    Observation { revision, cluster_id: Some(id), peer_urls, endpoint, host, ..Default::default() }
+}
+
+/// Whether a running cluster with this revision and ID continues the `stored` data, or was restored
+/// from it. Stored data without a cluster ID is assumed to be this cluster's.
+pub fn is_continued_by(stored: Observation<'_>, revision: Revision, id: &str) -> bool {
+    let stored = Observation { cluster_id: stored.cluster_id.or(Some(id)), ..stored };
+    let (relation, _) = relate(&stored, &observe_live(&stored, revision, id), None);
+    matches!(relation, Relation::Continues | Relation::Restored)
+}
+
 /// Returns false if the backup is of another cluster, or of this one before a restore or a rebuild.
 pub(crate) async fn is_backup_of(member: &Candidate, backup: &Manifest) -> Result<bool, LiveError> {
     let (connection, stored) = (&member.connection, &backup.etcd);
@@ -48,15 +62,8 @@ pub(crate) async fn is_backup_of(member: &Candidate, backup: &Manifest) -> Resul
         None => None,
     };
     let earlier = Observation::of(backup);
-    let live = Observation {
-        revision,
-        cluster_id: Some(&cluster_id),
-        kubernetes_uid: uid.as_deref(),
-        host: Some(&host),
-        peer_urls: earlier.peer_urls.clone(),
-        endpoint: earlier.endpoint,
-        ..Observation::default()
-    };
+    let live = observe_live(&earlier, revision, &cluster_id);
+    let live = Observation { kubernetes_uid: uid.as_deref(), host: Some(&host), ..live };
     let continues = |same_hash| relate(&earlier, &live, same_hash).0 == Relation::Continues;
     let may_hash = member.status.is_cheap_to_hash() && stored.hash_kv.differed.is_empty();
     Ok(match may_hash && continues(Some(true)) {

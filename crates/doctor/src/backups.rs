@@ -6,7 +6,7 @@ use crate::{
 };
 use jiff::SignedDuration;
 use repository::{
-    lineage::{is_bump, is_mass_deletion},
+    lineage::{Observation, is_bump, is_mass_deletion},
     listing::ReportedLoss,
 };
 use status::{ClusterStatus, FindingKind, Severity, StatusReport};
@@ -94,7 +94,9 @@ fn find_loss(seen: &Observations, status: &ClusterStatus, live: Revision) -> Opt
             ))
         },
     );
-    (live < revision).then(|| report_loss(seen, evidence, restore))
+    let stored = Observation { revision, ..Observation::default() };
+    let id = seen.serving().next()?.1.cluster_id.to_string();
+    (!backup::is_continued_by(stored, live, &id)).then(|| report_loss(seen, evidence, restore))
 }
 
 /// Only a backup can compare the data of a cluster that has passed its old revision.

@@ -4,6 +4,7 @@ use crate::{SetupError, SetupWarning, cluster::LiveCluster};
 use futures::{StreamExt, TryStreamExt, stream};
 use repository::{
     ClusterName, Manifest, Repository, RepositoryError,
+    lineage::Observation,
     listing::{ListedBackup, Listing},
     prune::{PruneOptions, PrunePlan},
     retention::Policy,
@@ -71,7 +72,7 @@ impl ClusterPlace {
     ) -> Result<Vec<SetupWarning>, SetupError> {
         let Some(latest) = self.latest() else { return Ok(Vec::new()) };
         let (cluster, stored) = (self.name.clone(), latest.etcd.revision);
-        if live.revision < stored {
+        if !backup::is_continued_by(Observation::of(latest), live.revision, &live.id) {
             return Err(SetupError::BehindBackups { cluster, live: live.revision, stored });
         }
         let earlier = latest.encryption.as_ref().map_or(&[][..], |used| &used.recipients);

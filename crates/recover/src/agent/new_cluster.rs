@@ -1,25 +1,18 @@
-//! Recognises a cluster that serves, but began anew in an empty directory. However healthy it is, it is not the one to save.
-//!
-//! ```text
-//!   kubeadm's manifest, and an empty /var/lib/etcd ─▶ etcd makes a new cluster: same name, same URLs, same ids, no data
-//!
-//!                              revision      raft index
-//!   the backup                 1,325,029
-//!   a cluster that lives       1,331,204     1,402,771     never below its own backup
-//!   restored by hand, older    1,201,877           913     a restore keeps the revision and begins the log anew
-//!   begun anew                       212           240     every write that there ever was is in its log
-//! ```
-//!
-//! So these three numbers tell them apart, no matter what Kubernetes has written to the new cluster since.
+//! Recognises a serving cluster that recently started with an empty data directory. A recovery may
+//! replace it, although it is healthy.
 
 use super::AgentAnswer;
 use crate::{lineage::DataLineage, plan::ChosenBackup};
 use etcd_schema::MemberId;
+use jiff::{SignedDuration, Timestamp};
+use repository::lineage::Observation;
 use std::collections::BTreeSet;
 use units::Revision;
 
 /// A control plane writes about this much in its first hours. A cluster with more may be in use.
 const NEW_REVISIONS_MAX: Revision = Revision(10_000);
+/// An older cluster may be in use, however little it has written.
+const NEW_AGE_MAX: SignedDuration = SignedDuration::from_hours(24);
 
 /// Data that a cluster is compared with.
 struct ComparedData {
@@ -39,17 +32,17 @@ impl AgentAnswer {
     ) -> Vec<String> {
         let known: Vec<_> =
             answers.iter().map(|(label, answer)| answer.as_compared_data(label)).collect();
-        let backup = backup.map(compared_backup);
+        let stored = backup.map(compared_backup);
         let mut remarks = Vec::new();
         for (number, (label, answer)) in answers.iter_mut().enumerate() {
-            if !answer.healthy || !answer.is_young() {
+            if !answer.healthy || !answer.is_young(backup) {
                 continue;
             }
             let others = known.iter().enumerate().filter(|(other, _)| *other != number);
             let others = others.filter_map(|(_, other)| other.as_ref());
             // Members of one cluster may differ a little, as one of them was asked first.
             let strangers = others.filter(|other| !answer.knows_members_of(other));
-            let mut all = strangers.chain(&backup);
+            let mut all = strangers.chain(&stored);
             let is_more = |other: &&ComparedData| {
                 answer.is_behind(other) && answer.is_empty_or_same_cluster(other)
             };
@@ -81,12 +74,19 @@ impl AgentAnswer {
         self.revision.to_unsigned() <= self.raft_index && !restore::is_raised_index(self.raft_index)
     }
 
-    fn is_young(&self) -> bool {
-        self.has_whole_history() && self.revision <= NEW_REVISIONS_MAX
+    fn is_young(&self, backup: Option<&ChosenBackup>) -> bool {
+        // Not every file system records a creation time, and a copy of the directory resets it.
+        let before = backup.filter(|it| it.precedes_loss || self.data_age.is_none());
+        let since = before.and_then(|it| it.taken.or(it.dated));
+        let age = self.data_age.max(since.map(|time| time.duration_until(Timestamp::now())));
+        let limit = if age > Some(NEW_AGE_MAX) { Revision::FIRST } else { NEW_REVISIONS_MAX };
+        self.has_whole_history() && self.revision <= limit
     }
 
     fn is_behind(&self, other: &ComparedData) -> bool {
-        other.contents.revision.is_some_and(|revision| self.revision < revision)
+        let revision = other.contents.revision.unwrap_or_default();
+        let stored = Observation { revision, ..Observation::default() };
+        !backup::is_continued_by(stored, self.revision, &self.cluster_id.to_string())
     }
 
     /// Whether nothing is lost if the other data replace these: they are empty, or both belong to the same cluster.
@@ -218,6 +218,26 @@ mod tests {
                 "m1 is serving, but it was reinitialised with an empty data directory: it is at revision 5, while the data on m2's disk is at 800"
             ]
         );
+    }
+
+    #[test]
+    fn quiet_cluster_is_new_for_one_day() {
+        for (revision, data_days, backup_days, precedes_loss, is_kept) in [
+            (30, Some(0), 40, false, false),
+            (30, Some(20), 0, false, true),
+            (30, None, 0, false, false),
+            (30, None, 40, false, true),
+            (30, Some(0), 0, true, false),
+            (30, Some(0), 40, true, true),
+            (1, Some(20), 40, true, false),
+        ] {
+            let days = |count: i64| SignedDuration::from_hours(24 * count);
+            let answer =
+                AgentAnswer { data_age: data_days.map(days), ..serving(revision, 40, &[1]) };
+            let taken = Some(Timestamp::now() - days(backup_days));
+            let backup = ChosenBackup { taken, precedes_loss, ..backup(600, &[1]) };
+            assert_eq!(healthy(&[answer], Some(&backup)), [is_kept], "{data_days:?} {backup:?}");
+        }
     }
 
     #[test]
