@@ -21,6 +21,7 @@ use units::Revision;
 
 mod ask;
 mod new_cluster;
+mod process;
 
 /// What the `lifeboat` on a host is asked about its member.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -55,6 +56,8 @@ pub struct AgentQuestion {
     pub change: Option<MembershipChange>,
     /// The data directory to inspect if the member is not healthy.
     pub data_dir: Option<PathBuf>,
+    /// The data directory of the running etcd, if it differs from `data_dir`.
+    pub running_data_dir: Option<PathBuf>,
     /// The folder of the write-ahead log, if it is not in the data directory.
     #[serde(default)]
     pub wal_dir: Option<PathBuf>,
@@ -126,6 +129,8 @@ pub struct AgentAnswer {
     pub healthy: bool,
     /// Whether the member refuses the user: no user is named, the password is wrong, or the role root is missing.
     pub denied: bool,
+    /// Whether etcd did not respond, but runs with data and is not known to lack quorum.
+    pub may_be_serving: bool,
     /// Why the member is not healthy, or what else has failed.
     pub error: Option<String>,
     /// The id of the member. It is 0 if the member did not answer.

@@ -77,6 +77,14 @@ pub enum ClusterInUse {
         /// Why it may have begun anew.
         doubt: String,
     },
+    /// An etcd that may be serving does not respond.
+    #[error("etcd runs on {member}'s host and has data, but cannot be queried: {why}")]
+    Unresponsive {
+        /// The member whose host runs it.
+        member: String,
+        /// Why the query failed.
+        why: String,
+    },
     /// A member refuses the user that asks, so nobody knows whether the cluster serves.
     #[error("cannot check whether the cluster is healthy: {member} denied access: {why}")]
     Unknown {
@@ -93,11 +101,14 @@ pub fn refuse_cluster_in_use(
     backup: &ChosenBackup,
 ) -> Result<(), ClusterInUse> {
     let Some(cluster) = ServingCluster::find(answers) else {
-        let Some((member, answer)) = answers.iter().find(|(_, answer)| answer.denied) else {
-            return Ok(());
-        };
-        let why = answer.error.clone().unwrap_or_else(|| "no response".to_owned());
-        return Err(ClusterInUse::Unknown { member: member.clone(), why });
+        return answers.iter().try_for_each(|(member, answer)| {
+            let (member, why) = (member.clone(), answer.failure().to_owned());
+            match (answer.denied, answer.may_be_serving) {
+                (true, _) => Err(ClusterInUse::Unknown { member, why }),
+                (_, true) => Err(ClusterInUse::Unresponsive { member, why }),
+                _ => Ok(()),
+            }
+        });
     };
     if let Some(doubt) = answers.iter().find_map(|(_, answer)| answer.doubt_same_cluster(backup)) {
         let healthy = healthy_members(answers).into_iter().map(str::to_owned).collect();

@@ -45,7 +45,8 @@ impl ClusterSurvey {
     ) -> Result<Self, RunError> {
         let run = RecoveryPlan::new_run_id(Timestamp::now());
         let mut facts = fleet.inspect_hosts(&run).await?;
-        let answers = if ask_members { fleet.survey_members(agent).await? } else { Vec::new() };
+        let answers =
+            if ask_members { fleet.survey_members(agent, &facts).await? } else { Vec::new() };
         for (label, answer) in answers.iter().filter(|(_, answer)| !answer.version.is_empty()) {
             let Some(facts) = facts.get_mut(label) else { continue };
             // For an etcd that a command starts, only its own answer tells the version.
@@ -175,11 +176,14 @@ impl Fleet {
     pub async fn survey_members(
         &self,
         agent: &AgentProgram,
+        facts: &BTreeMap<String, HostFacts>,
     ) -> Result<Vec<(String, AgentAnswer)>, RunError> {
         self.push_agent(agent).await?;
         let question = |host: &ResolvedHost| {
             let (data_dir, wal_dir) = (Some(host.data_dir.clone()), host.wal_dir.clone());
-            Some(AgentQuestion { data_dir, wal_dir, as_root: true, ..AgentQuestion::default() })
+            let running_data_dir = facts.get(&host.label).and_then(|it| it.data_elsewhere.clone());
+            let question = AgentQuestion { as_root: true, ..AgentQuestion::default() };
+            Some(AgentQuestion { data_dir, running_data_dir, wal_dir, ..question })
         };
         let mut answers = self.ask_members(agent, question).await?;
         for _ in 0..ELECTION_RETRIES {

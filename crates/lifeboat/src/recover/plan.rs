@@ -20,7 +20,8 @@ use crate::{
 use hosts::platform::Platform;
 use jiff::Timestamp;
 use recover::{
-    ClusterSurvey, PlanDetail, RecoveryPlan, ServingCluster, render_runbook, render_shell_script,
+    ClusterSurvey, PlanDetail, RecoveryPlan, ServingCluster, refuse_cluster_in_use, render_runbook,
+    render_shell_script,
 };
 
 /// Print the recovery plan: the point, what is lost, and the steps
@@ -138,6 +139,7 @@ impl PlanArgs {
                 "run `lifeboat snapshot save FILE --data-dir DIR` on the stopped member's host, then pass that file to --backup",
             ));
         }
+        let refusal = refuse_cluster_in_use(&survey.answers, &chosen.backup).err();
         let serving = ServingCluster::find(&survey.answers);
         let mut plan = self.backup.plan_restore(spec, survey, chosen, agent)?;
         plan.disregard_run(self.cluster.outdated.as_deref());
@@ -164,18 +166,18 @@ impl PlanArgs {
         } else {
             print_runbook(&plan, self.verbose)?;
         }
-        if let Some(cluster) = &serving {
+        if let Some(refusal) = &refusal {
             stderr_line!(
-                "warning: {cluster}; `lifeboat recover run` refuses to replace the cluster without --allow-healthy"
+                "warning: {refusal}; `lifeboat recover run` refuses to replace the cluster without --allow-healthy"
             );
-            if let Some(cure) = next.suggest_cure(cluster) {
+            if let Some(cure) = serving.and_then(|cluster| next.suggest_cure(&cluster)) {
                 stderr_line!("help: {cure}");
             }
         }
         let fleet = asks.then(|| self.patience.connect(&plan.spec)).transpose()?;
         self.backup.left_out.check_printed(&plan, fleet)?;
         check_plan(&plan, &self.cluster)?;
-        if serving.is_none() && !self.as_shell {
+        if refusal.is_none() && !self.as_shell {
             let flags = [
                 repeat_flags::<DiscoverArgs>(|flag| {
                     self.cluster.spec.is_none() && flag != "cluster"

@@ -321,6 +321,10 @@ impl RunArgs {
                  use; to replace it with the backup, pass --allow-healthy{}",
                 backup.to_fixed_point().map(|point| format!(" --at {point}")).unwrap_or_default()
             ),
+            ClusterInUse::Unresponsive { .. } => format!(
+                "it may be serving clients; to replace it, stop it first{}",
+                if self.backup.rescue.is_requested() { "" } else { ", or pass --allow-healthy" }
+            ),
             _ => format!("{DENIED}; to continue anyway, pass --allow-healthy"),
         };
         Err(Failure { exit: Exit::Refused, error: error.into(), help: Some(help) })

@@ -61,6 +61,29 @@ fn a_healthy_cluster_an_unconfirmed_name_and_unknown_host_keys_are_refused() {
     assert_eq!(now, since[0]);
 }
 
+#[test]
+fn unresponsive_etcd_is_replaced_only_without_quorum() {
+    let scene = Scene::without_clients(EtcdOnHosts::builder(Etcd::V3_5).security(Security::Plain));
+    // The members serve on another port than the one in the cluster file.
+    let change_port = |from: u16, to: u16| {
+        for host in scene.hosts.iter() {
+            host.ssh(&format!("sed -i s/:{from}/:{to}/g /etc/default/etcd"));
+        }
+    };
+    change_port(2379, 2479);
+    for host in scene.hosts.iter() {
+        host.ssh("systemctl restart etcd");
+    }
+    change_port(2479, 2379);
+    scene.hosts[2].ssh("systemctl stop etcd");
+    scene.run().code_is(5).stderr_has(&["has data, but cannot be queried", "--allow-healthy"]);
+
+    scene.hosts[1].ssh("systemctl stop etcd");
+    assert!(scene.hosts[0].is_active("etcd"));
+    scene.run().ok();
+    scene.assert_serves_backup();
+}
+
 /// Goal: nobody disturbs a run, and one that is cut off at its very end keeps no host from others. Method: it is stopped
 /// in its middle, and meanwhile others are begun, from the same machine and from one that knows nothing of it; then it
 /// cannot remove the lock of one host.

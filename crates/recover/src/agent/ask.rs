@@ -1,6 +1,6 @@
 //! The half of the agent that runs on a host: it asks the member there, and looks at its data if it is not healthy.
 
-use super::{AgentAnswer, AgentQuestion, MembershipChange, WriteProbe};
+use super::{AgentAnswer, AgentQuestion, MembershipChange, WriteProbe, process::may_be_serving};
 use crate::{find_old_data_floor, replace::find_added_member, rescue::DataDirContents};
 use etcd_live::{
     AlarmKind, ConnectOptions, Connection, Connector, Credentials, DataHash, Endpoint, Identity,
@@ -25,6 +25,10 @@ impl AgentQuestion {
             return AgentAnswer { peers: Some(peers.answer(self).await), ..AgentAnswer::default() };
         }
         let mut answer = self.ask_member().await;
+        if let Some(data_dir) = self.running_data_dir.as_ref().or(self.data_dir.as_ref()) {
+            let is_silent = answer.member_id == MemberId::default() && !answer.denied;
+            answer.may_be_serving = is_silent && may_be_serving(data_dir).await;
+        }
         if !answer.healthy {
             let (data_dir, wal_dir) = (self.data_dir.as_deref(), self.wal_dir.as_deref());
             answer.held = data_dir.and_then(|data_dir| DataDirContents::inspect(data_dir, wal_dir));

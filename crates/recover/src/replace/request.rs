@@ -52,7 +52,7 @@ impl ReplaceRequest<'_> {
     /// Queries the cluster again for a resumed run that has not changed the membership yet,
     /// because the lost member may have come back.
     pub async fn review(&self, plan: &RecoveryPlan) -> Result<MemberReplacement, RunError> {
-        let mut answers = self.fleet.survey_members(self.agent).await?;
+        let mut answers = self.fleet.survey_members(self.agent, &[].into()).await?;
         let current = self.examine(&plan.spec, &plan.facts, &mut answers).await?;
         if !plan.replace.as_ref().is_some_and(|planned| current.has_same_members(planned)) {
             return Err(RunError::MembershipChanged { run: plan.run.clone() });

@@ -68,7 +68,7 @@ impl RecoveryRun<'_> {
         if self.journal.has_stopped_services()? && !self.runs_old_data().await {
             return Ok(None);
         }
-        let mut answers = self.fleet.survey_members(&self.plan.agent).await?;
+        let mut answers = self.fleet.survey_members(&self.plan.agent, &self.plan.facts).await?;
         for line in AgentAnswer::disown_new_clusters(&mut answers, Some(&self.plan.backup)) {
             self.fleet.report_remark(line);
         }
