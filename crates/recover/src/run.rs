@@ -21,6 +21,7 @@ use std::path::PathBuf;
 /// A host that fetches the backup more slowly than this is considered stuck.
 const PULL_BYTES_PER_SECOND: u64 = 50_000;
 
+mod backups;
 mod concurrent;
 mod corrupt;
 mod error;
@@ -114,22 +115,7 @@ impl RecoveryRun<'_> {
         self.walk_steps(async |step| {
             let step = &inputs.add_to(step);
             if step.id == RESUME_BACKUPS {
-                // A repository has one writer at a time.
-                for part in &step.hosts {
-                    // The verdict of an earlier attempt may no longer hold.
-                    let dir = self.plan.script_frame(&self.fleet.hosts[part.host]).run_dir();
-                    let mut part = part.clone();
-                    part.check = "[ \"${is_checked-}\" = yes ]".into();
-                    part.run = format!(
-                        "rm -f {dir}/protected\n\
-                         [ ! -e {dir}/notes ] || sed -i '/^NOT PROTECTED/,$d' {dir}/notes\n\
-                         {}\nis_checked=yes",
-                        part.run
-                    );
-                    let step = RunStep { hosts: vec![part], ..step.clone() };
-                    self.run_step_on_hosts(&step, built).await?;
-                }
-                return Ok(());
+                return self.resume_backups(step, built, inputs).await;
             }
             if step.kind == StepKind::Kubernetes {
                 self.report_begun(step);

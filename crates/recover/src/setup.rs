@@ -86,6 +86,7 @@ pub(crate) enum FileChange {
 /// How a host backs up the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "kebab-case")]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts in a stored plan")]
 pub(crate) struct BackupService {
     /// The cluster's name in the config file.
     pub(crate) cluster: String,
@@ -97,9 +98,18 @@ pub(crate) struct BackupService {
     pub(crate) lacks_password: bool,
     /// The repository, if it is a directory.
     pub(crate) directory: Option<PathBuf>,
+    /// Whether the host already has its config file, and an enabled service.
+    pub(crate) is_enabled: bool,
+    /// Why the run must not start the backups.
+    pub(crate) withheld: Option<String>,
 }
 
 impl HostSetup {
+    /// Keeps the run from starting the host's backups.
+    pub fn withhold_backups(&mut self, reason: &str) {
+        self.backups.iter_mut().for_each(|it| it.withheld = Some(reason.to_owned()));
+    }
+
     /// Whether the backup has files that the host lacks.
     pub fn lacks_files(&self) -> bool {
         self.files.values().any(|change| *change == FileChange::Add)
@@ -240,15 +250,14 @@ pub fn describe_setups(setups: &BTreeMap<String, HostSetup>, with_backups: bool)
         lines.extend(setup.describe_files().iter().map(|it| ("files", format!("{label}: {it}"))));
     }
     for (label, setup) in setups {
-        let Some(service) = setup.backups.as_ref().filter(|it| it.needs_init && with_backups)
-        else {
-            continue;
-        };
+        let Some(service) = setup.backups.as_ref().filter(|_| with_backups) else { continue };
         let key = if service.needs_key { " and private key" } else { "" };
-        lines.push((
-            "backups",
-            format!("{label}: set up again, with this command's store credentials{key}"),
-        ));
+        let text = match &service.withheld {
+            Some(reason) => format!("it will take no backups, because {reason}"),
+            None if !service.needs_init => continue,
+            None => format!("set up again, with this command's store credentials{key}"),
+        };
+        lines.push(("backups", format!("{label}: {text}")));
     }
     lines.extend(list_manual_steps(setups).into_iter().map(|step| ("you must", step)));
     lines.extend(find_platform(setups).filter(|it| it.is_rancher()).map(|platform| {

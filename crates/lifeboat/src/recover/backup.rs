@@ -30,13 +30,14 @@ use hosts::{discover::KnownMembers, spec::ClusterSpec};
 use inspect::{Undone, UndoneSearch};
 use prefetch::Prefetch;
 use recover::{
-    AgentProgram, BackupLocation, ChosenBackup, ChosenSource, ClusterSurvey, Journal, LaterObjects,
-    PullSettings, RecoveryPlan, RescueSource, select_cluster, select_point,
+    AgentProgram, BackupLocation, ChosenBackup, ChosenSource, ClusterSurvey, HostSetup, Journal,
+    LaterObjects, PullSettings, RecoveryPlan, RescueSource, select_cluster, select_point,
 };
 use repository::{ClusterName, Repository, RepositoryError};
 use snapshot::DigestRule;
 use source::{CheckedPoint, PlainSnapshot, RequestedBump, ResolvedPoint, to_unnamed_point};
 use std::{
+    collections::BTreeMap,
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -97,6 +98,10 @@ pub(super) struct BackupArgs {
     /// Private key file (age) on the hosts, for --pull
     #[arg(long, value_name = "FILE", requires = "pull")]
     pull_identity: Option<PathBuf>,
+
+    /// Do not start backups on the recovered hosts, as in a rehearsal
+    #[arg(long)]
+    no_backups: bool,
 
     #[command(flatten)]
     pub(super) left_out: LeftOutArgs,
@@ -336,6 +341,12 @@ impl BackupArgs {
     /// Whether `--at` selects a point other than the latest.
     pub(super) fn has_point(&self) -> bool {
         self.at.as_ref().is_some_and(|at| at.point != RestorePoint::Latest)
+    }
+
+    pub(super) fn apply_no_backups(&self, setups: &mut BTreeMap<String, HostSetup>) {
+        if self.no_backups {
+            setups.values_mut().for_each(|it| it.withhold_backups("--no-backups was passed"));
+        }
     }
 
     /// Whether a flag names the backup.

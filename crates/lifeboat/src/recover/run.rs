@@ -159,6 +159,7 @@ impl RunArgs {
                     unless_interrupted(&interrupt, runs.resume(plan, spec, &fleet))?;
                 // Another build of `lifeboat` may continue the run.
                 plan.agent = self.program.read_program()?;
+                self.backup.apply_no_backups(&mut plan.setups);
                 self.backup.check_same_source(&plan, next)?;
                 plan.kubernetes.suspends_jobs =
                     self.suspend_jobs.unwrap_or(plan.kubernetes.suspends_jobs);
@@ -370,10 +371,13 @@ impl RunArgs {
             return Ok(StepInputs::default());
         }
         let backup = plan.other_backup.as_ref().unwrap_or(&plan.backup).clone();
-        if access.is_none() && backup.name.is_some() && run.needs_files()? {
-            let source =
-                self.backup.find_planned_backup(&RecoveryPlan { backup, ..plan.clone() })?;
-            access = source.repository_access().cloned();
+        let needs_files = run.needs_files()?;
+        if access.is_none() && backup.name.is_some() && (needs_files || run.starts_new_backups()) {
+            match self.backup.find_planned_backup(&RecoveryPlan { backup, ..plan.clone() }) {
+                Ok(source) => access = source.repository_access().cloned(),
+                Err(failure) if needs_files => return Err(failure),
+                Err(failure) => stderr_line!("warning: {}", failure.error),
+            }
         }
         let secrets = self.backup.read_secrets(context, plan)?;
         unless_interrupted(interrupt, run.load_inputs(access.as_ref(), &secrets))

@@ -74,7 +74,8 @@ impl Target {
         if let Err(DiscoveryError::Procedure(platform)) = &found {
             print_selected(context, *platform, discover, backup)?;
         }
-        let found = found.map_err(|error| self.explain(error, backup))?;
+        let mut found = found.map_err(|error| self.explain(error, backup))?;
+        backup.apply_no_backups(&mut found.setups);
         for warning in &found.warnings {
             stderr_line!("warning: {warning}");
         }

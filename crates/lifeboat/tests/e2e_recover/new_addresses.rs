@@ -87,3 +87,45 @@ fn old_host_is_found_although_its_name_leads_to_the_new_one() {
     site.run_on(new, "sh sheet --replaces m1").ok().stderr_has(&["m1=http://etcd.test:2380"]);
     assert!(new.ssh(&format!("{} get key", cluster.etcdctl_on_host())).stdout.contains("first"));
 }
+
+#[test]
+fn rehearsal_starts_no_backups() {
+    let hosts = Hosts::start(1);
+    let cluster = EtcdOnHosts::builder(Etcd::V3_6).security(Security::Plain).start(&hosts);
+    cluster.client().put("key", "first");
+    // The spare cannot reach this etcd.
+    hosts[0].ssh(
+        "printf 'ETCD_LISTEN_%s_URLS=http://127.0.0.1:%s\\n' CLIENT 2379 PEER 2380 \
+         >>/etc/default/etcd && systemctl restart etcd",
+    );
+    let mut site = Site::protect(hosts, "");
+    install(site.hosts.add());
+    let (production, spare) = (&site.hosts[0], &site.hosts[1]);
+    // The spare's image has the service enabled.
+    let unit = "/etc/systemd/system/lifeboat.service";
+    spare.write(unit, production.ssh(&format!("cat {unit}")).stdout);
+    spare.ssh("systemctl enable lifeboat");
+    // Each run is killed, and resumed without its flags.
+    let rehearse = |flags: &str, reason: &str| {
+        let command = format!(
+            "setsid sh sheet --replaces m1 {flags} & \
+             until [ -e /etc/lifeboat/lifeboat.yaml ]; do kill -0 $! || exit; done; \
+             kill -9 -$!; wait; ! systemctl is-enabled lifeboat && sh sheet"
+        );
+        let run = site.run_on(spare, &command).ok();
+        assert!(!run.stdout.contains("Protected"), "{run}");
+        spare.ssh("test ! -e /etc/lifeboat/key.txt && ! systemctl is-enabled lifeboat");
+        assert!(!spare.is_active("lifeboat"));
+        run.stderr_has(&["resuming run", &format!("backups were not started, because {reason}")])
+    };
+    rehearse("", "the original cluster still writes");
+    production.ssh("lifeboat backup --wait 5m && lifeboat status");
+    spare.ssh("lifeboat recover rollback --yes && systemctl is-enabled lifeboat");
+
+    production.ssh("systemctl stop lifeboat etcd");
+    let report = rehearse("--no-backups", "--no-backups was passed").stderr;
+    let (_, init) = report.split_once("with the store's credentials: ").expect(&report);
+    assert!(init.contains("AWS_ENDPOINT_URL_S3='http://"), "{init}");
+    site.run_on(spare, &format!("{} --yes", init.lines().next().unwrap())).ok();
+    spare.ssh("systemctl is-enabled lifeboat && systemctl is-active lifeboat");
+}

@@ -49,7 +49,7 @@ impl RecoveryRun<'_> {
             Ok((&host.label, fleet.run_script(remote, &script).await?))
         });
         let states = run_all_or_fail("inspect the hosts", queries).await?;
-        let mut answers = fleet.survey_members(&plan.agent).await?;
+        let mut answers = fleet.survey_members(&plan.agent, &plan.facts).await?;
         AgentAnswer::disown_new_clusters(&mut answers, Some(&plan.backup));
         let is_serving = answers.iter().any(|(_, answer)| answer.healthy || answer.denied);
         if !is_serving && (plan.replace.is_some() && wants_recovery || self.has_relapsed()?) {

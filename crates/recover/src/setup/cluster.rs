@@ -63,9 +63,8 @@ impl DiscoveredCluster {
 
     /// Whether one of the hosts has its own files in the backups, and is set up to take them.
     pub fn has_stored_backups(&self) -> bool {
-        self.setups
-            .values()
-            .any(|it| it.files_from.is_some() && it.backups.is_some() && it.replaces.is_none())
+        let own = self.setups.values().filter(|it| it.files_from.is_some() && !it.is_replacement());
+        own.flat_map(|it| &it.backups).any(|it| it.withheld.is_none())
     }
 
     /// Corrects a survey for the files that will be installed.

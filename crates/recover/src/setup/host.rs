@@ -92,12 +92,8 @@ impl PreparedHost {
         }
         host.plan_backups(remote, request).await?;
         // The backups of a rehearsal would become the latest ones of the real cluster.
-        if host.setup.backups.take_if(|it| it.needs_init && is_renamed).is_some() {
-            host.warnings.push(format!(
-                "{} has another name than the host that stored its files, so it will take no \
-                 backups; unless this is a rehearsal, run `lifeboat init` there afterwards",
-                host.report.host
-            ));
+        if is_renamed && host.setup.backups.as_ref().is_some_and(|it| it.needs_init) {
+            host.setup.withhold_backups("its host name differs from the one in the backups");
         }
         Ok(host)
     }
@@ -165,7 +161,10 @@ impl PreparedHost {
         let needs_key = self.lacks_any(remote, &repository.identities).await?;
         let needs_credentials =
             self.lacks_any(remote, repository.credential_files.values()).await?;
+        let state = remote.run_script("systemctl is-enabled lifeboat 2>&1 || true\n").await?;
         self.setup.backups = Some(BackupService {
+            is_enabled: !is_lost && state.lines().any(|line| line == "enabled"),
+            withheld: None,
             cluster: name.to_owned(),
             needs_init: is_lost || needs_key || needs_credentials,
             needs_key,

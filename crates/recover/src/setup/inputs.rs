@@ -32,15 +32,20 @@ pub struct HostSecrets {
     pub token: Option<String>,
 }
 
-/// Shell code by step and host number.
+/// What the steps need that is not in the plan.
 #[derive(Default)]
-pub struct StepInputs(BTreeMap<(&'static str, usize), String>);
+pub struct StepInputs {
+    /// Shell code by step and host number.
+    code: BTreeMap<(&'static str, usize), String>,
+    pub(crate) access: Option<HistoryAccess>,
+}
 
 impl StepInputs {
     pub(crate) fn add_to(&self, step: &RunStep) -> RunStep {
         let mut complete = step.clone();
         for part in &mut complete.hosts {
-            let input = self.0.iter().find(|((id, host), _)| *id == step.id && *host == part.host);
+            let input =
+                self.code.iter().find(|((id, host), _)| *id == step.id && *host == part.host);
             part.run.insert_str(0, input.map_or("", |(_, code)| code));
         }
         complete
@@ -80,7 +85,7 @@ impl RecoveryRun<'_> {
                         .iter()
                         .map(|(name, it)| format!("export {name}={}\n", quote(it))),
                 );
-                inputs.0.insert((RESUME_BACKUPS, number), code);
+                inputs.code.insert((RESUME_BACKUPS, number), code);
             }
             if needs_files {
                 let mut archive = match &stored {
@@ -104,10 +109,10 @@ impl RecoveryRun<'_> {
                         .ok_or_else(|| DiscoveryError::NoPassword(host.label.clone()))?;
                     code += &stage_secret(&position.to_string(), password);
                 }
-                inputs.0.insert((STAGE_FILES, number), format!("stage_all() {{\n{code}:\n}}\n"));
+                inputs.code.insert((STAGE_FILES, number), format!("stage_all() {{\n{code}:\n}}\n"));
             }
         }
-        Ok(inputs)
+        Ok(StepInputs { access: access.cloned(), ..inputs })
     }
 
     /// Finds the token that decrypts the restored data: the user's, a backup's or a host's.

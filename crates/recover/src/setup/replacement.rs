@@ -207,7 +207,8 @@ pub fn list_manual_steps(setups: &BTreeMap<String, HostSetup>) -> Vec<String> {
     let members = all.iter().flat_map(|it| it.former_members.iter().chain([&it.member]));
     let members = Vec::from_iter(BTreeSet::from_iter(members.map(String::as_str))).join(", ");
     let mut steps = vec![format!(
-        "keep the old hosts of {members} off, or delete their etcd data: they would serve a second cluster"
+        "keep the old hosts of {members} off, or delete their etcd data: they would serve a \
+         second cluster (in a rehearsal, leave them and their clients alone)"
     )];
     let changes = Vec::from_iter(all.iter().flat_map(|it| &it.addresses));
     if changes.is_empty() {

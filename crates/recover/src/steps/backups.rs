@@ -8,13 +8,16 @@ impl StepBuilder<'_> {
     fn backup_functions(&self) -> Option<String> {
         let service = self.plan.setup_of(self.host)?.backups.as_ref()?;
         Some(format!(
-            "run_dir={} agent={} cluster={} directory={} needs_init={} lacks_password={}\n{}",
+            "run_dir={} agent={} cluster={} directory={} needs_init={} lacks_password={} \
+             needs_key={} withheld={}\n{}",
             self.run_dir,
             quote_path(&self.plan.agent.path_on(self.host)),
             quote(&service.cluster),
             service.directory.as_deref().map(quote_path).unwrap_or_default(),
             service.needs_init,
             service.lacks_password,
+            service.needs_key,
+            service.withheld.as_deref().map(quote).unwrap_or_default(),
             include_str!("backups.sh")
         ))
     }

@@ -1,19 +1,26 @@
 # shellcheck shell=sh disable=SC2154
 # Pauses and resumes a host's backups. The caller sets `run_dir`, `agent`, `cluster`, `directory`,
-# `needs_init` and `lacks_password`. For a new host, it also sets `key` and the store's variables.
+# `needs_init`, `needs_key` and `lacks_password`. For a new host, it also sets `key` and the store's
+# variables. `withheld` or `conflict` is a reason not to start the backups.
 
 is_running() { systemctl is-active lifeboat 2>/dev/null | grep -q ^activ; }
 is_enabled() { [ "$(systemctl is-enabled lifeboat 2>/dev/null)" = enabled ]; }
+disable_service() { ! is_enabled || systemctl disable lifeboat; }
 
 # A running service would store whatever etcd and the files hold halfway through the recovery.
 pause_backups() {
   ! is_enabled || touch "$run_dir/backups-were-enabled"
+  # A reboot must not start the service with the config file that the run installs.
+  if [ "$needs_init" = true ] || [ -n "$withheld" ]; then disable_service; fi
   is_running || return 0
   touch "$run_dir/backups-were-running"
   systemctl stop lifeboat
 }
 
-undo_pause() { [ ! -e "$run_dir/backups-were-running" ] || systemctl start lifeboat 9>&- || true; }
+undo_pause() {
+  [ ! -e "$run_dir/backups-were-enabled" ] || systemctl enable lifeboat || true
+  [ ! -e "$run_dir/backups-were-running" ] || systemctl start lifeboat 9>&- || true
+}
 
 # The service keeps the binary that runs `init`, so an installed one is preferred.
 run_lifeboat() { timeout 600 "$(command -v lifeboat || echo "$agent")" "$@" --cluster "$cluster"; }
@@ -54,6 +61,21 @@ restart() {
   return $result
 }
 
+withhold() {
+  disable_service 2>/dev/null
+  [ "$needs_init" = false ] || [ ! -d "$directory" ] || match_repository_owner || true
+  init="sudo -E"
+  # The config file lacks the parts of the store's location that were in the service's environment.
+  for name in AWS_ENDPOINT_URL_S3 AWS_REGION STORAGE_EMULATOR_HOST AZURE_STORAGE_ACCOUNT; do
+    if value=$(printenv $name); then init="$init $name='$value'"; fi
+  done
+  init="$init lifeboat init --cluster $cluster"
+  [ "$needs_key" = false ] || init="$init --identity key.txt"
+  [ "$lacks_password" = false ] || init="$init --user USER:PASSWORD"
+  echo "help: unless this is a rehearsal, make sure that the original cluster is stopped"
+  echo "help: then start the backups on that host, with the store's credentials: $init"
+}
+
 # History takes a moment to start.
 wait_for_protection() {
   for _ in $(seq 30); do
@@ -66,8 +88,13 @@ wait_for_protection() {
 # etcd is recovered by now, so a failure is reported, but does not keep the run from finishing.
 resume_backups() {
   log=$run_dir/backups.log
+  rm -f "$run_dir/protected"
+  [ ! -e "$run_dir/notes" ] || sed -i '/^NOT PROTECTED/,$d' "$run_dir/notes"
   if [ "$needs_init" = true ]; then start=set_up; else start=restart; fi
-  if ! $start >"$log" 2>&1 9>&-; then
+  if [ -n "$withheld${conflict-}" ]; then
+    withhold >"$log"
+    cause="backups were not started, because ${withheld:-$conflict}"
+  elif ! $start >"$log" 2>&1 9>&-; then
     cause="backups did not resume; fix the cause, then run \`lifeboat init\` there with the store's credentials"
   elif ! wait_for_protection >"$log" 2>&1; then
     cause="backups have resumed, but \`lifeboat status\` reports"
@@ -80,5 +107,5 @@ resume_backups() {
 
 undo_resume() {
   ! is_running || systemctl stop lifeboat
-  if is_enabled && [ ! -e "$run_dir/backups-were-enabled" ]; then systemctl disable lifeboat; fi
+  [ -e "$run_dir/backups-were-enabled" ] || disable_service
 }
