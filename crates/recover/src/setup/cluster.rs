@@ -18,7 +18,7 @@ use hosts::{
     spec::{BackupSource, ClusterName, ClusterSpec, HostSpec, MemberSpec, SshSettings},
     ssh::{RemoteHost, SshConnections, is_this_machine},
 };
-use repository::{Manifest, lease::this_host, listing::Listing};
+use repository::{Manifest, lease::this_host, lineage::Observation, listing::Listing};
 use source::RepositoryPoint;
 use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf};
 
@@ -281,9 +281,16 @@ fn list_members(listing: &Listing, point: &RepositoryPoint) -> Option<KnownMembe
     let base = &point.chosen.backup.manifest;
     let usable =
         listing.backups.iter().filter(|it| it.unfit_reason().is_none()).map(|it| &it.manifest);
-    let later =
-        usable.filter(|it| it.etcd.revision >= base.etcd.revision && it.is_of_live_cluster());
-    let mut known = KnownMembers::from(later.chain([base]).max_by_key(|it| it.started)?);
+    let live = usable.filter(|it| it.is_of_live_cluster());
+    let host = this_host();
+    // Under a shared name, the last backup may be of other hosts, such as those of a rehearsal.
+    let is_shared = listing.find_shared_name(None).is_some()
+        || listing.find_possible_rehearsal(Some(&host), None).is_some();
+    let own = live.clone().filter(|it| !is_shared || it.host.as_ref() == Some(&host));
+    let place = Observation::of(own.max_by_key(|it| it.started).unwrap_or(base)).peer_urls;
+    let is_there = |it| Observation::of(it).peer_urls.iter().any(|url| place.contains(url));
+    let later = live.filter(|it| it.etcd.revision >= base.etcd.revision).chain([base]);
+    let mut known = KnownMembers::from(later.max_by_key(|&it| (is_there(it), it.started))?);
     known.members.retain(|member| !member.name.is_empty());
     (!known.members.is_empty()).then_some(known)
 }

@@ -79,7 +79,9 @@ withhold() {
 # History takes a moment to start.
 wait_for_protection() {
   for _ in $(seq 30); do
-    if ! is_running || run_lifeboat status >/dev/null 2>&1; then break; fi
+    if ! is_running || verdict=$(run_lifeboat status 2>&1); then break; fi
+    # Waiting does not end a loss.
+    case $verdict in *revision_fell*) break ;; esac
     sleep 1
   done
   run_lifeboat status
