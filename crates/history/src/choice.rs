@@ -246,13 +246,14 @@ impl HistoryAccess {
             loss.last_good_revision() < chosen.revision() && loss.before.time <= base.position()
         });
         chosen.deletion = deletion.cloned().map(Box::new);
-        if let Some(shared) = listing.find_shared_name_with(&stretches, None) {
+        let is_named = matches!(point, RestorePoint::Backup(_) | RestorePoint::Fixed(..));
+        if let Some(shared) = listing.find_shared_name(None).filter(|_| !is_named) {
             let origin = chosen.backup.manifest.describe_origin();
             warn(format!(
                 "{shared}; this point is from {origin}. If that is the wrong one, select a backup by name"
             ));
         } else if let Some(moved) = listing.find_moved_cluster(None)
-            && !matches!(point, RestorePoint::Backup(_) | RestorePoint::Fixed(..))
+            && !is_named
             && base.id.started() >= moved.first.started()
         {
             warn(moved.to_string());

@@ -508,16 +508,16 @@ async fn a_cluster_that_went_back_is_not_the_latest_until_it_is_said_to_have_beg
     let mut archive = Archive::new("3.6.14").await;
     let HistoryAccess { repository, cluster, .. } = &archive.access;
     archive.store(360, 600).await;
-    let start = TimelineStart::new(2, time_of(700), "c1".into(), "it went back".into());
+    let start = TimelineStart::new(2, time_of(610), "c1".into(), "it went back".into());
     archive.timeline = repository.begin_timeline(cluster, &start).await.unwrap().id;
-    archive.store_first_state("3.6.14", time_of(700)).await;
+    archive.store_first_state("3.6.14", time_of(610)).await;
     archive.store(360, 360).await;
     archive.prune(1, None, Timestamp::now()).await;
     assert_eq!(archive.reach("latest").await, 600);
     repository
         .note_began_anew(
             cluster,
-            repository::BackupId::new(360, time_of(700)),
+            repository::BackupId::new(360, time_of(610)),
             None,
             Timestamp::now(),
         )

@@ -8,7 +8,7 @@
 
 use super::{
     Annotations, BackupSummary, Evidence, Lineage, LineageState, Loss, LossKind, Observation,
-    Relation,
+    Relation, is_bump,
     lines::OUTAGE_MAX,
     loss::ROLLBACK_WITHIN,
     relate,
@@ -242,18 +242,24 @@ impl<'a> Tracer<'a> {
             // An emptied etcd can also seem to continue its old line, so only leased keys may be gone.
             let (keys, before) = backup.etcd.count_keys().pair_with(to.end.etcd.count_keys());
             let leased = to.end.etcd.count_keys().leased_keys.unwrap_or(0);
-            let is_back = is_elsewhere
-                || last.evidence == Evidence::KubernetesUid && last.relation == Relation::Reset
+            let has_keys = last.evidence == Evidence::KubernetesUid
+                && last.relation == Relation::Reset
                 || keys >= before
                     && resumed
                         .compare_keys(&own)
                         .is_some_and(|it| it.survivors > 0 && it.gone as u64 <= leased);
-            if !is_back {
-                return false;
-            }
-            let away = last.line.end.position().duration_since(losses.remove(at).after.time);
             // Otherwise the data since the loss was in use, and is now lost itself.
-            return is_elsewhere || away < OUTAGE_MAX;
+            let after = losses[at].after;
+            let was_outage = last.line.end.position().duration_since(after.time) < OUTAGE_MAX
+                && self.state.recovered < Some(after.time)
+                && !own.lacks_most_of(&left);
+            let first = self.seen.iter().rfind(|seen| seen.id == after.backup);
+            let is_back = has_keys && was_outage
+                || is_elsewhere && first.is_some_and(|it| own.has_moved_from(&Observation::of(it)));
+            if is_back {
+                losses.remove(at);
+            }
+            return is_back || is_elsewhere;
         }
         let end = to.end.position();
         let mut is_after_loss = false;
@@ -299,10 +305,17 @@ impl<'a> Tracer<'a> {
             let before = self.seen.iter().rfind(|seen| seen.id == loss.before.backup);
             let follows_restore = relation == Relation::Restored;
             let inherited = before.and_then(|it| it.etcd.profile.as_ref()?.restore);
-            let restored_up_to =
-                origin.filter(|it| Some(*it) != inherited).map_or(own.revision, |it| it.from);
+            let lost = loss.before.revision;
+            let reaches_end = match origin.filter(|it| Some(*it) != inherited) {
+                Some(it) => {
+                    it.from >= lost
+                        && !is_bump(lost, it.from)
+                        && (it.from == lost || it.from != last.revision)
+                }
+                None => own.revision >= lost,
+            };
             loss.is_open()
-                && restored_up_to >= loss.before.revision
+                && reaches_end
                 && before.map_or(follows_restore && has_keys, |before| {
                     let before = Observation::of(before);
                     let is_restored = follows_restore

@@ -23,7 +23,7 @@ use testbed::{Run, SplitMix};
 use user::Ending;
 
 /// Even seeds have a daemon with history.
-const SUITE_SEEDS: &str = "2,27";
+const SUITE_SEEDS: &str = "2,15,27";
 
 const SHEET: &str = "sh recovery-sheet.txt --replaces m1";
 

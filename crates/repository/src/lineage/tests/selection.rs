@@ -140,6 +140,14 @@ impl Model {
     }
 }
 
+#[test]
+fn loss_during_a_long_pause_in_the_backups_has_no_default() {
+    for (script, points) in [("b empty b", 1), ("b empty month b", 2)] {
+        let model = Model { site: Site::run(script, false), ..Model::default() };
+        assert_eq!(model.select().len(), points, "{script}");
+    }
+}
+
 fn any_incident() -> impl Strategy<Value = Incident> {
     prop_oneof![
         2 => Just(Incident::Days),

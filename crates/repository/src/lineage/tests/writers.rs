@@ -167,7 +167,6 @@ fn losses_last_until_they_are_restored_or_confirmed() {
         // The volume is mounted again.
         ("b save empty b b b swap b b b b", None),
         ("sessions b save empty b swap expire few b b b b", None),
-        ("b save empty beats b month beats good swap b b b b", Some(Reset)),
         ("b save empty b swap beats good swap b b b b", Some(Reset)),
         ("b save empty beats b b b restore b b b b month b", None),
         ("save b routes b restore-unbumped b b b b", None),
@@ -227,6 +226,27 @@ fn a_restore_is_compared_with_the_start_of_an_unconfirmed_decline() {
             assert_eq!(starts, expected, "{script} ({prunes})");
         }
     }
+}
+
+#[test]
+fn data_that_was_in_use_is_lost_when_earlier_data_returns() {
+    for script in [
+        "b save empty beats b month beats good swap b",
+        // The third empty etcd resembles the first, whose loss is still open.
+        "b save empty beats b empty few b restore good empty beats few b",
+    ] {
+        let site = Site::run(script, false);
+        let open = Vec::from_iter(site.trace().losses.list_open().map(|it| it.before.backup));
+        assert_eq!((open.len(), open.last().copied()), (2, site.good), "{script}");
+    }
+}
+
+#[test]
+fn nightly_resets_hold_the_largest_data() {
+    let nights = (0..6).map(|night| format!(" empty b{} few b", " churn".repeat(night)));
+    let site =
+        Site::run(&format!("b empty b beats routes good{}", String::from_iter(nights)), true);
+    assert!(site.trace().losses.list_open().any(|it| Some(it.before.backup) == site.good));
 }
 
 #[test]
