@@ -312,9 +312,22 @@ async fn an_emptied_cluster_is_warned_of_after_it_has_passed_the_old_revision() 
         scene.record(first, 0..30, 4).await;
         let empty = scene.begin(cluster_id, 60, 1, 0).await;
         scene.record(empty, 60..160, 1).await;
-        scene.back_up(cluster_id, 160, 11, 10);
+        scene.back_up(cluster_id, 160, 11, 3);
         scene.expect("latest", (1, 7), "the revision has fallen from 7 to 1").await;
     }
+}
+
+#[tokio::test]
+async fn rollback_to_an_emptied_cluster_is_not_the_latest_point() {
+    let scene = Scene::new().await;
+    scene.back_up("a", 0, 100, 50);
+    let empty = scene.begin("a", 60, 1, 0).await;
+    scene.record(empty, 60..90, 1).await;
+    let restored = scene.begin("b", 100, BUMP, 50).await;
+    scene.record(restored, 100..150, BUMP).await;
+    scene.back_up("a", 160, 4, 3);
+    scene.record(empty, 160..190, 4).await;
+    scene.expect("latest", (2, BUMP + 5), "the revision has fallen").await;
 }
 
 #[tokio::test]

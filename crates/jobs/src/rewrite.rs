@@ -27,20 +27,22 @@ pub fn select_backups(
         return Ok(covered.map(|backup| backup.id()).collect());
     }
     let now = Timestamp::now();
-    let mut backups = Vec::new();
-    for target in targets {
-        backups.push(listing.find_to_protect(target, now)?.backup);
-        // A restore from the result must have the same choice as one from this repository.
-        if *target == Target::Newest {
-            let losses = listing.lineage.losses.list_open();
-            backups.extend(losses.filter_map(|loss| listing.find_last_before(loss)));
-            backups.extend(listing.find(target, now).map(|found| found.backup));
-            let shared = listing.find_shared_name(None);
-            backups.extend(shared.and_then(|shared| listing.get(shared.other)));
+    targets.iter().map(|target| Ok(listing.find_to_protect(target, now)?.backup.id())).collect()
+}
+
+/// Adds the last backup of each other line of data, so that a restore from a copy of `latest` has
+/// the same choice as one from the original repository.
+pub fn add_other_lines(listing: &Listing, ids: &mut Vec<BackupId>) {
+    let now = Timestamp::now();
+    let losses = listing.lineage.losses.list_unresolved(now);
+    let others = (losses.filter_map(|loss| listing.find_last_before(loss)))
+        .chain(listing.find(&Target::Newest, now).map(|found| found.backup))
+        .chain(listing.find_shared_name(None).and_then(|shared| listing.get(shared.other)));
+    for backup in others {
+        if !ids.contains(&backup.id()) {
+            ids.push(backup.id());
         }
     }
-    let mut seen = std::collections::BTreeSet::new();
-    Ok(backups.iter().map(|backup| backup.id()).filter(|id| seen.insert(*id)).collect())
 }
 
 /// Re-encrypts backups, and stops at the first failure. History is written for the new keys first

@@ -78,15 +78,21 @@ impl Repository {
         }
         let (cluster, shared) = (&listing.cluster, listing.find_shared_name(None));
         let losses = self.history(cluster).await?.losses(listing);
-        let loss = losses.list_open().find(|loss| listing.find_first_after(loss) == id);
+        let loss = losses
+            .list_unresolved(at)
+            .find(|loss| loss.before.backup != id && listing.find_first_after(loss) == id);
         let alone = loss.filter(|loss| {
-            let mut held = losses.list_held(at).filter(|it| it.restored.is_none());
-            let follows_loss = held.any(|it| it.after.time < loss.after.time);
+            let follows_loss = losses.list_unresolved(at).any(|it| it.after.time < loss.after.time);
             // Two clusters that alternate look like losses, which choosing one of them must end.
             shared.map_or(follows_loss, |shared| !shared.is_concurrent)
         });
         match alone {
-            Some(loss) => self.write_note(cluster, loss.after.backup, ALONE_SUFFIX, by, at).await?,
+            Some(loss) => {
+                // A deletion that a capture has marked has no backup of its own.
+                let is_marked = loss.after.backup == loss.before.backup;
+                let name = if is_marked { id } else { loss.after.backup };
+                self.write_note(cluster, name, ALONE_SUFFIX, by, at).await?;
+            }
             None => self.note_began_anew(cluster, id, by, at).await?,
         }
         Ok(alone.is_none())

@@ -6,7 +6,7 @@ use jiff::{SignedDuration, Timestamp};
 use repository::{
     BackupId, Newness,
     history::Stretch,
-    lineage::Losses,
+    lineage::{Loss, Losses},
     listing::{FallenRevision, ListedBackup, Listing, NAME_DELAY_MAX, UnfitReason},
     retention::{Policy, RetentionCandidate, Soundness, decide_all},
 };
@@ -212,9 +212,19 @@ pub(crate) fn report_fall(fallen: &FallenRevision) -> Vec<Finding> {
 
 /// Warns if most keys are gone. It is not a problem, because a deletion or the restore of an
 /// earlier point may be intended.
-pub(crate) fn check_keys(losses: &Losses, last: &ListedBackup, now: Timestamp) -> Option<Finding> {
-    let loss = losses.list_deletions(&last.manifest, now).next()?;
-    Some(Finding::warning(FindingKind::KeyLoss, loss.to_string(), loss.advice(last.id())))
+pub(crate) fn check_keys(
+    listing: &Listing,
+    losses: &Losses,
+    last: &ListedBackup,
+    now: Timestamp,
+) -> Vec<Finding> {
+    let report = |loss: &Loss| {
+        let next = listing.find_first_after(loss);
+        let is_reported = losses.list_open().any(|it| !it.is_certain() && it.after.backup == next);
+        (!is_reported)
+            .then(|| Finding::warning(FindingKind::KeyLoss, loss.to_string(), loss.advice(next)))
+    };
+    losses.list_deletions(&last.manifest, now).filter_map(report).collect()
 }
 
 /// Warns that the latest backups may be of a rehearsal.

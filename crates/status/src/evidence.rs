@@ -197,10 +197,10 @@ impl Evidence {
             base_with_other_keys.map(keys::report_history),
         ];
         findings.extend(mismatches.into_iter().flatten().min_by_key(|finding| finding.severity));
+        findings.extend(backups::check_keys(listing, &losses, last, now));
         if let Some(fallen) = &evidence.fallen {
             findings.extend(backups::report_fall(fallen));
         } else {
-            findings.extend(backups::check_keys(&losses, last, now));
             let policy = expected.retention.as_ref();
             findings.extend(policy.and_then(|it| backups::check_vanished(listing, it, now)));
         }

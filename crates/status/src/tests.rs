@@ -227,10 +227,25 @@ async fn lost_keys_are_a_warning_and_a_fallen_revision_is_a_problem() {
     assert_eq!(stored.findings(PLAIN).await, ["(key_loss)"]);
     stored.keys = 0;
     let reset = stored.backup(1, 10);
-    assert_eq!(stored.findings(PLAIN).await, ["revision_fell"]);
+    assert_eq!(stored.findings(PLAIN).await, ["revision_fell", "(key_loss)"]);
     let prod = "prod".parse().unwrap();
     stored.repository.note_began_anew(&prod, reset, None, before(5)).await.unwrap();
     assert_eq!(stored.findings(PLAIN).await, OK);
+}
+
+#[tokio::test]
+async fn each_mass_deletion_is_reported_and_confirmed_alone() {
+    for confirmed in [1, 3] {
+        let (mut stored, mut ids) = (Stored::new().await, Vec::new());
+        for (revision, keys, age) in [(100, 100, 50), (200, 3, 40), (300, 60, 30), (400, 3, 20)] {
+            stored.keys = keys;
+            ids.push(stored.backup(revision, age));
+        }
+        assert_eq!(stored.findings(PLAIN).await, ["(key_loss)", "(key_loss)"]);
+        let listing = stored.repository.backups(&"prod".parse().unwrap()).await.unwrap();
+        stored.repository.confirm(&listing, ids[confirmed], None, before(5)).await.unwrap();
+        assert_eq!(stored.findings(PLAIN).await, ["(key_loss)"]);
+    }
 }
 
 #[tokio::test]

@@ -14,7 +14,7 @@ use crate::{
     report::{Exit, Failure, help},
 };
 use jiff::Timestamp;
-use jobs::rewrite::{select_backups, writer_terms};
+use jobs::rewrite::{add_other_lines, select_backups, writer_terms};
 use repository::{
     BackupId, ClusterName, Repository,
     copy::{CopyError, CopyOptions, CopyOutcome, CopyReport, CopyStorage, copy},
@@ -95,8 +95,9 @@ impl CopyArgs {
             let mut failure = None;
             for cluster in self.filter.clusters(&from).await? {
                 let listing = from.backups(&cluster).await?;
-                let ids = select_backups(&listing, &self.targets, |at| self.filter.covers(at))?;
+                let mut ids = select_backups(&listing, &self.targets, |at| self.filter.covers(at))?;
                 if self.targets.contains(&Target::Newest) {
+                    add_other_lines(&listing, &mut ids);
                     warn_fallen(listing.fallen_revision(Timestamp::now()).as_ref());
                 }
                 // What was asked for by name was found; of all others, none is left out in silence.

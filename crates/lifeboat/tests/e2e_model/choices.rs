@@ -64,13 +64,13 @@ impl World {
     }
 
     fn expect_state(&self, flags: &str, state: StateId) {
-        let run = self.machine.run(&format!("export point.db --force {flags}")).ok();
+        let run = self.machine.run(format!("export point.db --force {flags}").trim_end()).ok();
         let keys = read_snapshot(&self.machine.directory.join("point.db"));
         assert!(keys == self.model.states[state].keys, "{run}");
     }
 
     fn expect_candidates(&self, flags: &str, states: &[StateId]) {
-        let run = self.machine.run(&format!("export point.db --force {flags}"));
+        let run = self.machine.run(format!("export point.db --force {flags}").trim_end());
         let points = list_candidates(&run);
         assert_eq!(points.len(), states.len(), "{run}");
         for (point, state) in points.into_iter().zip(states) {

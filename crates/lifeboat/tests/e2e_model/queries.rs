@@ -83,6 +83,10 @@ impl World {
         let mut has_right_one = false;
         for point in list_candidates(run) {
             let run = self.machine.run(&format!("export point.db --force --at {point}"));
+            // If a prune has left only a clone's backup as the base, the replay reports the conflict.
+            if self.disturbances.foreign_backup && self.disturbances.prune && run.code == Some(3) {
+                continue;
+            }
             let file = self.machine.directory.join("point.db");
             let keys = (run.code == Some(0)).then(|| read_snapshot(&file));
             let keys = keys.filter(|keys| !self.model.find_keys(keys).is_empty());

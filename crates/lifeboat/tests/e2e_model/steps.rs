@@ -339,6 +339,7 @@ impl World {
         assert!(matches!(run.code, Some(0 | 5)), "{run}");
         self.disturb();
         self.model.prune();
+        self.disturbances.prune = true;
         self.recorded.clear();
         for probe in &mut self.probes {
             probe.is_covered = false;

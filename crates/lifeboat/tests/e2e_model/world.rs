@@ -44,6 +44,7 @@ pub(crate) struct Session {
 pub(crate) struct Disturbances {
     pub(crate) any: bool,
     pub(crate) clock_step: bool,
+    pub(crate) prune: bool,
     /// Two lives have had the same cluster id.
     pub(crate) reused_id: bool,
     /// The repository has a backup of a copy with production's cluster id.

@@ -89,7 +89,12 @@ impl HistoryCatalog {
         let mut stretches = self.list_stretches(listing);
         let losses = find_losses(self, listing, &stretches);
         if let Some(loss) = losses.find_certain() {
-            for stretch in stretches.iter_mut().filter(|it| loss.precedes(&it.bases[0].manifest)) {
+            // After a rollback, the capture can resume a timeline that started before the loss.
+            let follows = |it: &Stretch<'_>| {
+                !it.has_base(loss.before.backup)
+                    && it.bases.iter().any(|base| loss.precedes(&base.manifest))
+            };
+            for stretch in stretches.iter_mut().filter(|it| follows(it)) {
                 stretch.standing = Standing::WentBack;
             }
         }

@@ -122,6 +122,9 @@ fn list_marked_deletions(
         let before = BackupSummary { counts: KeyCounts { keys, leased_keys: None }, ..base };
         let after = BackupSummary { time: mark.created, ..base };
         let history = Some(HistoryEnd { timeline, revision, until: Some(mark.created) });
-        Some(Loss { history, ..Loss::new(LossKind::Deleted, Evidence::History, before, after) })
+        let loss =
+            Loss { history, ..Loss::new(LossKind::Deleted, Evidence::History, before, after) };
+        let next = listing.find_first_after(&loss);
+        (next == base.backup || !listing.confirmed_alone.contains(&next)).then_some(loss)
     })
 }

@@ -87,11 +87,16 @@ struct Search<'a> {
 }
 
 impl Search<'_> {
-    /// Whether the data after the loss is too recent to be that of a rebuilt cluster.
+    /// Whether the data after the loss is too recent and too small to be a rebuilt cluster, and the
+    /// user has not chosen any of it.
     fn is_outage(&self, loss: &Loss, current: &DataLine) -> bool {
         // After a long pause in the backups, the first one does not show when its data started.
         let due = loss.last_good_time().checked_add(IN_USE_FOR).unwrap_or(Timestamp::MAX);
+        let writes = loss.last_good_revision().writes_since(loss.before.revision);
+        let mut confirmed = self.listing.confirmed_alone.iter();
         loss.is_certain()
+            && (loss.kind != LossKind::Reset || current.keys <= loss.before.counts.keys + writes)
+            && confirmed.all(|id| id.started() < loss.after.backup.started())
             && !self.may_follow_clone(loss)
             && self.listing.lineage.recovered < Some(loss.after.time)
             && current.until.duration_since(loss.after.time.min(due)) < OUTAGE_MAX

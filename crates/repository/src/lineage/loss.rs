@@ -193,7 +193,12 @@ impl Loss {
     /// must come from a catalog, so that its point includes history.
     pub fn advice(&self, confirmed: BackupId) -> Advice {
         let (point, confirm) = (self.name_last_good_point(), "lifeboat prune --first-after-reset");
-        let (recover, confirmed) = ("lifeboat recover run --allow-healthy", shorten(confirmed));
+        let recover = "lifeboat recover run --allow-healthy";
+        // A capture can report a deletion that no backup shows yet.
+        let (first, confirmed) = match confirmed == self.before.backup {
+            true => ("take a backup and ", "latest".to_owned()),
+            false => ("", shorten(confirmed)),
+        };
         advise!("{}").about(match self.kind {
             LossKind::Reset | LossKind::RolledBack | LossKind::Unknown => format!(
                 "`{recover} --at {point}` restores the last point before that; if the change was \
@@ -201,7 +206,7 @@ impl Loss {
             ),
             LossKind::Deleted => format!(
                 "pass `--at {point}` to `lifeboat undelete` or to a \
-                 restore; if the change was intended, take a backup and confirm it: `{confirm} latest`"
+                 restore; if the change was intended, {first}confirm it: `{confirm} {confirmed}`"
             ),
         })
     }
@@ -278,6 +283,11 @@ impl Losses {
     /// The losses that are held at that time.
     pub fn list_held(&self, now: Timestamp) -> impl Iterator<Item = &Loss> {
         self.0.iter().filter(move |loss| !loss.has_expired(now))
+    }
+
+    /// The open losses and the mass deletions.
+    pub fn list_unresolved(&self, now: Timestamp) -> impl Iterator<Item = &Loss> {
+        self.list_held(now).filter(|loss| loss.restored.is_none())
     }
 
     /// The losses that must be restored or confirmed.

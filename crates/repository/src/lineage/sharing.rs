@@ -240,7 +240,7 @@ impl Listing {
     }
 
     /// Finds a recent move that may be a rehearsal: the copy lacks data of
-    /// the original's last backup, or `host` has backed up only the original.
+    /// the original's last backup, or `host` has backed up the original.
     pub fn find_possible_rehearsal(
         &self,
         host: Option<&str>,
@@ -253,7 +253,7 @@ impl Listing {
         let manifests = self.backups.iter().map(|backup| &backup.manifest);
         let own = manifests.filter(|it| host.is_some() && it.host.as_deref() == host);
         let is_possible = restore.is_some_and(|it| it.from < original.etcd.revision)
-            || own.map(Manifest::position).max().is_some_and(|last| last < first.position());
+            || own.map(Manifest::position).any(|time| time < first.position());
         is_possible.then_some(moved)
     }
 

@@ -16,6 +16,7 @@ use super::{
 };
 use crate::{BackupId, Manifest};
 use jiff::{SignedDuration, Timestamp};
+use units::Revision;
 
 /// How many lines a backup is compared with.
 const LINES_MAX: usize = 16;
@@ -41,9 +42,11 @@ struct Comparison<'a> {
 }
 
 impl Comparison<'_> {
-    /// Whether the data itself shows that the backup continues the line.
+    /// Whether the data itself shows that the backup continues the line. All data continues an
+    /// etcd that has had no write.
     fn is_confirmed(&self) -> bool {
         self.relation == Relation::Continues
+            && self.line.end.etcd.revision > Revision::FIRST
             && matches!(self.evidence, Evidence::Hash | Evidence::Keys)
     }
 }
@@ -101,6 +104,11 @@ impl<'a> Tracer<'a> {
         };
         if let Some(last) = comparisons.iter().find(is_own) {
             let resumed = find_resumed(last, &comparisons);
+            if last.line.number != comparisons[0].line.number
+                && last.relation == Relation::Continues
+            {
+                self.reopen_losses_of(last.line);
+            }
             judged = self.judge(backup, summary, last, resumed);
             (line.cluster, line.is_restored) = (last.line.cluster, judged.0 == Relation::Restored);
             start = match line.is_restored {
@@ -150,8 +158,9 @@ impl<'a> Tracer<'a> {
             let is_in_conflict = backup.conflicts_with == Some(line.end.id);
             let same_hash = same_hash.filter(|_| is_previous).or(is_in_conflict.then_some(false));
             let (relation, evidence) = match recorded {
+                // After a backup of another cluster, the record refers to an earlier one.
                 Some((Relation::Continues, evidence @ (Evidence::Hash | Evidence::Keys)))
-                    if is_previous =>
+                    if is_previous && own.has_origin_of(&Observation::of(line.end)) =>
                 {
                     (Relation::Continues, evidence)
                 }
@@ -262,13 +271,9 @@ impl<'a> Tracer<'a> {
             return is_back || is_elsewhere;
         }
         let end = to.end.position();
-        let mut is_after_loss = false;
-        for loss in losses.iter_mut().filter(|it| it.restored > Some(end) && it.after.time <= end) {
-            is_after_loss = true;
-            // The restore was a rehearsal elsewhere, so it has not ended the loss.
-            if is_elsewhere {
-                loss.restored = None;
-            }
+        let is_after_loss = losses.iter().any(|it| it.restored > Some(end) && it.after.time <= end);
+        if is_elsewhere {
+            self.reopen_losses_of(to);
         }
         let served = self.state.recovered.map(|time| last.line.end.position().duration_since(time));
         is_elsewhere
@@ -279,6 +284,14 @@ impl<'a> Tracer<'a> {
                 && !is_after_loss
                 && !own.lacks_most_of(&left)
                 && !own.lacks_most_of(&resumed)
+    }
+
+    /// The line continues next to a restored copy. That may be a rehearsal, which ends no loss.
+    fn reopen_losses_of(&mut self, line: Line<'a>) {
+        let end = line.end.position();
+        for loss in self.state.losses.0.iter_mut().filter(|loss| loss.after.time <= end) {
+            loss.restored.take_if(|time| *time > end);
+        }
     }
 
     /// Data from before a restore has other IDs, like restored data, but an earlier line has them.

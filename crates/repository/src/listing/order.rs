@@ -160,7 +160,7 @@ impl Listing {
     }
 
     /// The first stored backup after the loss.
-    pub(crate) fn find_first_after(&self, loss: &Loss) -> BackupId {
+    pub fn find_first_after(&self, loss: &Loss) -> BackupId {
         let later = self.backups.iter().filter(|it| it.manifest.position() >= loss.after.time);
         later.min_by_key(|it| it.manifest.position()).map_or(loss.after.backup, ListedBackup::id)
     }

@@ -47,6 +47,8 @@ struct Story<'a> {
     random: SplitMix,
     /// The host that the last move has left, and its line.
     old_host: Option<(usize, usize)>,
+    /// The losses that were open before that move.
+    losses_at_move: Vec<(usize, Fate)>,
     /// The points that were exported since the last step or backup.
     exports: RefCell<BTreeMap<String, (Run, Option<Data>)>>,
     has_uncommitted_run: bool,
@@ -75,6 +77,7 @@ fn run_seed(setup: &Setup, binary: &Path, seed: u64, is_verbose: bool) -> bool {
         lines: Lines::default(),
         random: SplitMix(seed),
         old_host: None,
+        losses_at_move: Vec::new(),
         exports: RefCell::default(),
         has_uncommitted_run: false,
         steps: Vec::new(),
@@ -169,6 +172,9 @@ impl Story<'_> {
             Incident::Rehearsal => self.rehearse(),
             Incident::Move => {
                 self.old_host = Some((self.lab.production, self.lines.current()));
+                let losses = self.lines.losses().into_iter();
+                self.losses_at_move =
+                    losses.map(|line| (line, self.lines.all[line].fate)).collect();
                 self.lab.hosts[self.lab.production].cut_power();
                 self.lab.production = self.lab.add_spare();
                 let ending = choose(&mut self.random, &[Ending::Committed, Ending::Uncommitted]);
@@ -180,6 +186,7 @@ impl Story<'_> {
                 let data = self.lab.read(host).data;
                 assert_eq!(data, *self.lines.end_of(line));
                 self.run_in_parallel(host, data);
+                self.adopt_reopened_losses();
             }
             Incident::Outage(ending) => {
                 self.lab.destroy_etcd();
@@ -208,7 +215,7 @@ impl Story<'_> {
         if self.lab.read(host).cluster_id != cluster_id && !self.read_losses().1.contains_key(&line)
         {
             self.lines.all[line].fate = Fate::Ended;
-            self.lines.last_recovery = Some(self.lab.now - 1);
+            self.lines.last_choice = Some(self.lab.now - 1);
         }
     }
 
@@ -258,7 +265,7 @@ impl Story<'_> {
     fn continue_from(&mut self, line: usize) {
         self.lines.replace_current(Fate::Ended, self.lines.end_of(line).clone());
         self.lines.all[line].fate = Fate::Ended;
-        self.lines.last_recovery = Some(self.lab.now);
+        self.lines.last_choice = Some(self.lab.now);
         self.lab.reset_daemon();
         self.work();
     }

@@ -1,5 +1,6 @@
 //! Finds commands and points in Lifeboat's output, as a user would copy them.
 
+use crate::e2e_model::queries;
 use testbed::Run;
 
 /// The commands that start with `name`. Each ends at a backtick, a column gap or its line's end.
@@ -16,7 +17,6 @@ pub(super) fn find_point(text: &str) -> Option<String> {
 
 /// The `--at POINT` of each candidate, if the command has refused to choose.
 pub(super) fn list_candidates(run: &Run) -> Vec<String> {
-    let table = run.stderr.split_once("lines of data; choose one").filter(|_| run.code == Some(5));
-    let rows = table.into_iter().flat_map(|(_, table)| table.lines());
-    rows.take_while(|row| !row.starts_with("help:")).filter_map(find_point).collect()
+    let points = queries::list_candidates(run).into_iter().filter(|_| run.code == Some(5));
+    points.map(|point| format!("--at {point}")).collect()
 }

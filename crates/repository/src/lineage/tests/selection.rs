@@ -35,11 +35,13 @@ struct Model {
     site: Site,
     losses: Vec<OpenLoss>,
     rivals: Vec<BackupId>,
-    /// The losses since the last recovery and the last days of use.
+    /// The losses since the last recovery, the last confirmed loss and the last days of use.
     recent: Vec<BackupId>,
     hosts: u32,
     writes: usize,
     restores: i64,
+    /// Whether a restore changes the cluster ID.
+    changes_ids: bool,
 }
 
 impl Model {
@@ -61,6 +63,7 @@ impl Model {
         (self.site.saved, self.site.disk.revision) = (data, self.restores * 2_000_000_000);
         self.restores += 1;
         self.site.take("restore");
+        self.site.disk.id = if self.changes_ids { self.restores.try_into().unwrap() } else { 0 };
         self.rivals.clear();
         self.recent.clear();
         self.write_and_back_up()
@@ -101,7 +104,9 @@ impl Model {
             }
             Incident::Recovery(_) => _ = self.restore(self.site.disk.clone()),
             Incident::Confirmation(at) if at < self.losses.len() => {
-                self.site.annotations.confirmed_alone.push(self.losses.remove(at).after);
+                let after = self.losses.remove(at).after;
+                self.site.annotations.confirmed_alone.push(after);
+                self.recent.retain(|it| it.started() > after.started());
             }
             Incident::Loss | Incident::Confirmation(_) => {}
             Incident::Move => _ = self.move_away(),
@@ -141,8 +146,8 @@ impl Model {
 }
 
 #[test]
-fn loss_during_a_long_pause_in_the_backups_has_no_default() {
-    for (script, points) in [("b empty b", 1), ("b empty month b", 2)] {
+fn loss_has_no_default_after_a_long_pause_or_with_more_keys() {
+    for (script, points) in [("b empty b", 1), ("b empty month b", 2), ("b empty sessions b", 2)] {
         let model = Model { site: Site::run(script, false), ..Model::default() };
         assert_eq!(model.select().len(), points, "{script}");
     }
@@ -164,8 +169,8 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 8 * ProptestConfig::default().cases, ..ProptestConfig::default() })]
 
     #[test]
-    fn latest_is_the_only_line_or_lists_all(incidents in prop::collection::vec(any_incident(), 1..7)) {
-        let mut model = Model { site: Site::run("b", false), ..Model::default() };
+    fn latest_is_the_only_line_or_lists_all(incidents in prop::collection::vec(any_incident(), 1..7), changes_ids: bool) {
+        let mut model = Model { site: Site::run("b", false), changes_ids, ..Model::default() };
         for incident in incidents {
             model.take(incident);
         }

@@ -9,7 +9,7 @@ pub(super) struct Disk {
     /// The stamp of each key, and whether it has a lease.
     keys: BTreeMap<String, (KeyStamp, bool)>,
     restore: Option<RestoreOrigin>,
-    id: u32,
+    pub(super) id: u32,
     /// The raft entries besides those of its revisions. `None` if the index is not recorded.
     other_entries: Option<i64>,
 }
@@ -120,7 +120,11 @@ impl Site {
             keys.values().for_each(|(stamp, has_lease)| sampler.add(*stamp, *has_lease));
             let index = other_entries.map(|entries| (revision + entries).cast_unsigned());
             manifest.etcd.profile = Some(sampler.finish(*restore, index));
-            manifest.lineage = judge_next(&self.manifests, &self.annotations, &manifest, None).0;
+            // Every etcd has the same HashKV at its first revision.
+            let is_first = |it: &&Manifest| it.etcd.revision == Revision::FIRST;
+            let same_hash = self.manifests.last().filter(is_first).map(|_| true);
+            manifest.lineage =
+                judge_next(&self.manifests, &self.annotations, &manifest, same_hash).0;
         }
         let json = serde_json::to_string(&manifest).unwrap();
         assert!(!json.contains("routes"), "{json}");
@@ -181,6 +185,7 @@ fn losses_last_until_they_are_restored_or_confirmed() {
         // A second loss resembles the first. Or the restore was a rehearsal on another host.
         ("b save empty b restore b routes good empty b b b b", Some(Reset)),
         ("good save empty beats b restore new-host b swap first-host b b b b", Some(Reset)),
+        ("good save empty beats b restore new-id new-host b swap first-host b b b", Some(Reset)),
         // The emptied etcd repeats the first writes, but lacks a few later ones.
         ("empty beats b confirm few good empty b beats beats b b b b", Some(Reset)),
         // An older point is restored.

@@ -30,7 +30,8 @@ pub(super) struct Line {
 #[derive(Default)]
 pub(super) struct Lines {
     pub(super) all: Vec<Line>,
-    pub(super) last_recovery: Option<i64>,
+    /// When the user last recovered, or the time of the last loss that was confirmed.
+    pub(super) last_choice: Option<i64>,
     /// When the current line was last stored.
     pub(super) last_backup: i64,
 }
@@ -71,7 +72,7 @@ impl Lines {
     /// The only line that a command may select without `--at`. A recovery since a loss has chosen
     /// other data, so the point before that loss is no longer the obvious one.
     pub(super) fn default_line(&self) -> Option<usize> {
-        let is_recent = |time| self.last_backup - time < DAY && self.last_recovery < Some(time);
+        let is_recent = |time| self.last_backup - time < DAY && self.last_choice < Some(time);
         match self.losses()[..] {
             [] => Some(self.current()),
             [line] => matches!(self.all[line].fate, Fate::Lost { time, .. } if is_recent(time))
@@ -81,7 +82,8 @@ impl Lines {
     }
 
     pub(super) fn allows_refusal(&self) -> bool {
-        self.default_line().is_none() || !self.parallel().is_empty()
+        let has_grown = |line| self.end_of(self.current()).len() > self.end_of(line).len();
+        self.default_line().is_none_or(has_grown) || !self.parallel().is_empty()
     }
 
     /// The open line that ends with this data. Any state of a parallel line counts.

@@ -104,6 +104,19 @@ impl Story<'_> {
         (status, losses)
     }
 
+    /// Once the old host is back, the move looks like a rehearsal, which ends no loss.
+    pub(super) fn adopt_reopened_losses(&mut self) {
+        let status = self.lab.run("lifeboat status");
+        for at in find_commands(&status.stdout, RECOVER).filter_map(|it| find_point(&it)) {
+            let data = self.lab.export(&at).1;
+            for (line, fate) in self.losses_at_move.clone() {
+                if data.as_ref() == Some(self.lines.end_of(line)) {
+                    self.lines.all[line].fate = fate;
+                }
+            }
+        }
+    }
+
     /// Restores an accidental loss, or confirms an intended one.
     pub(super) fn resolve(&mut self, line: usize, advice: &LossAdvice) {
         if matches!(self.lines.all[line].fate, Fate::Lost { is_intended: false, .. }) {
@@ -113,6 +126,9 @@ impl Story<'_> {
             self.continue_from(line);
         } else {
             self.step(format!("confirm line {line}"));
+            if let Fate::Lost { time, .. } = self.lines.all[line].fate {
+                self.lines.last_choice = self.lines.last_choice.max(Some(time));
+            }
             self.confirm(&advice.confirm, &[line]);
         }
     }
