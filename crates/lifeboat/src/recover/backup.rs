@@ -56,7 +56,7 @@ const WAYS: &str = "pass --backup FILE or --backup REPO (a directory, or a URL s
 /// Which backup, and how it is read.
 #[derive(Clone, Debug, clap::Args)]
 pub(super) struct BackupArgs {
-    /// Snapshot file or repository to restore [default: from the cluster file]
+    /// Snapshot file or repository [default: from the cluster file]
     #[arg(long, value_name = "FILE|REPO", conflicts_with = "repo")]
     backup: Option<String>,
 
