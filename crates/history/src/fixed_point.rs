@@ -49,8 +49,7 @@ impl HistoryAccess {
             return Ok(ChosenPoint::of_backup(found));
         }
         let leads_there = |stretch: &&Stretch<'_>| {
-            (after..=stretch.revisions.last).contains(&revision)
-                && stretch.bases.iter().any(|known| known.id() == base)
+            (after..=stretch.revisions.last).contains(&revision) && stretch.has_base(base)
         };
         let stretch =
             stretches.iter().find(leads_there).ok_or_else(|| HistoryError::NoSuchPoint {

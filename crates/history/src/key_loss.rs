@@ -117,8 +117,7 @@ impl HistoryAccess {
     ) -> Result<KeyCount, HistoryError> {
         let catalog = self.repository.history(&self.cluster).await?;
         let stretches = catalog.stretches(listing);
-        let stretch =
-            stretches.iter().find(|stretch| stretch.bases.iter().any(|own| own.id() == base.id));
+        let stretch = stretches.iter().find(|stretch| stretch.has_base(base.id));
         let Some(stretch) = stretch else { return Ok(count_of(base)) };
         let mut counts = stretch.bases.iter().map(|next| count_of(&next.manifest));
         let last =

@@ -215,9 +215,7 @@ impl HistoryAccess {
             }
         }
         let stray = own.and_then(|own| from.find_stray_backup(own, Timestamp::MAX));
-        let is_named = |stray: &ListedBackup| {
-            ends.iter().any(|other| other.bases.iter().any(|base| base.id() == stray.id()))
-        };
+        let is_named = |stray: &ListedBackup| ends.iter().any(|other| other.has_base(stray.id()));
         let stray = stray.filter(|stray| stray.manifest.started > until && !is_named(stray));
         doubts.extend(stray.map(describe_stray));
         Ok(doubts)

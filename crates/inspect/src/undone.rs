@@ -180,8 +180,7 @@ impl<'a> UndoneSearch<'a> {
         };
         let stretches = catalog.stretches(&listing);
         let stretch = stretches.iter().find(|stretch| {
-            stretch.revisions.reaches(self.revision)
-                && stretch.bases.iter().any(|base| base.id() == point.chosen.backup.id())
+            stretch.revisions.reaches(self.revision) && stretch.has_base(point.chosen.backup.id())
         });
         if let Some(stretch) = stretch {
             self.read_history(point, stretch, deadline, &mut report).await;

@@ -76,16 +76,10 @@ impl Repository {
         if listing.confirmed_alone.contains(&id) {
             return Ok(false);
         }
-        let (cluster, shared) = (&listing.cluster, listing.find_shared_name(None));
-        let losses = self.history(cluster).await?.losses(listing);
-        let loss = losses
-            .list_unresolved(at)
-            .find(|loss| loss.before.backup != id && listing.find_first_after(loss) == id);
-        let alone = loss.filter(|loss| {
-            let follows_loss = losses.list_unresolved(at).any(|it| it.after.time < loss.after.time);
-            // Two clusters that alternate look like losses, which choosing one of them must end.
-            shared.map_or(follows_loss, |shared| !shared.is_concurrent)
-        });
+        let cluster = &listing.cluster;
+        let history = self.history(cluster).await?;
+        let (stretches, losses) = history.judge(listing);
+        let alone = listing.find_loss_confirmed_alone(id, (&stretches, &losses), at);
         match alone {
             Some(loss) => {
                 // A deletion that a capture has marked has no backup of its own.

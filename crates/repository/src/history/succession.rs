@@ -164,7 +164,8 @@ fn is_continued_by(earlier: &Stretch<'_>, later: &Stretch<'_>) -> bool {
 }
 
 impl<'a> Stretch<'a> {
-    pub(crate) fn has_base(&self, id: BackupId) -> bool {
+    /// Whether the stretch continues that backup.
+    pub fn has_base(&self, id: BackupId) -> bool {
         self.bases.iter().any(|base| base.id() == id)
     }
 

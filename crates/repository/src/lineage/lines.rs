@@ -86,7 +86,7 @@ struct Search<'a> {
     stretches: &'a [Stretch<'a>],
 }
 
-impl Search<'_> {
+impl<'a> Search<'a> {
     /// Whether the data after the loss is too recent and too small to be a rebuilt cluster, and the
     /// user has not chosen any of it.
     fn is_outage(&self, loss: &Loss, current: &DataLine) -> bool {
@@ -105,16 +105,16 @@ impl Search<'_> {
     /// After a clone's backup, that of the original looks like a return to older data. The same
     /// member was then backed up in another place, and is now back in an earlier one.
     fn may_follow_clone(&self, loss: &Loss) -> bool {
-        let locate = |id| {
-            let manifest = &self.listing.get(id)?.manifest;
+        let locate = |ListedBackup { manifest, .. }: &'a ListedBackup| {
             let Source::Live { member_id, endpoint, .. } = &manifest.source else { return None };
             Some((member_id, (&manifest.host, endpoint)))
         };
-        let (before, after) = (locate(loss.before.backup), locate(loss.after.backup));
+        let [before, after] =
+            [loss.before, loss.after].map(|it| locate(self.listing.get(it.backup)?));
         let mut earlier = self.listing.backups.iter().filter(|it| !loss.precedes(&it.manifest));
         loss.kind == LossKind::RolledBack
             && before.zip(after).is_some_and(|(a, b)| a.0 == b.0 && a.1 != b.1)
-            && earlier.any(|backup| locate(backup.id()) == after)
+            && earlier.any(|backup| locate(backup) == after)
     }
 
     /// Whether contiguous history shows that clients have deleted the keys.
@@ -151,7 +151,7 @@ impl Search<'_> {
     }
 
     /// A file with a lower revision is no loss, because it may be old data that was saved late.
-    /// If such backups go on for longer than an outage, they are a line of their own.
+    /// If such backups continue for longer than an outage, they are a line of their own.
     fn list_around_fall(&self, now: Timestamp) -> Option<[DataLine; 2]> {
         let fallen = self.listing.find_fall(&Losses::default(), now)?;
         let ends = [self.listing.get(fallen.highest)?, self.listing.get(fallen.newest)?];

@@ -4,7 +4,7 @@
 //! original. It is detected when the original continues at other addresses than the copy, or when
 //! both lines alternate. That lasts until a recovery or a confirmation ends one of them.
 
-use super::{Lineage, Observation};
+use super::{Lineage, Loss, LossKind, Losses, Observation};
 use crate::{BackupId, Manifest, history::Stretch, listing::Listing};
 use advice::{Advice, advise};
 use jiff::{SignedDuration, Timestamp};
@@ -239,6 +239,30 @@ impl Listing {
         })
     }
 
+    /// The loss just before the backup, if confirming all changes up to it would give up more.
+    pub(crate) fn find_loss_confirmed_alone<'l>(
+        &self,
+        id: BackupId,
+        (stretches, losses): (&[Stretch<'_>], &'l Losses),
+        now: Timestamp,
+    ) -> Option<&'l Loss> {
+        let loss = losses
+            .list_unresolved(now)
+            .find(|loss| loss.before.backup != id && self.find_first_after(loss) == id)?;
+        let mut covered = losses.list_unresolved(now).filter(|it| it.after.time <= loss.after.time);
+        let Some(shared) = self.find_shared_name_with(stretches, None) else {
+            return covered.any(|it| it.after.time < loss.after.time).then_some(loss);
+        };
+        // Two clusters that alternate look like losses, which choosing one of them must end.
+        let rivals = self.list_rivals(stretches, None);
+        let is_alternation = |it: &Loss| {
+            let before = self.lineage.steps.iter().find(|step| step.id == it.before.backup);
+            it.kind != LossKind::Deleted
+                && before.is_some_and(|step| rivals.iter().any(|rival| rival.line == step.line))
+        };
+        (!shared.is_concurrent || !covered.all(is_alternation)).then_some(loss)
+    }
+
     /// Finds a recent move that may be a rehearsal: the copy lacks data of
     /// the original's last backup, or `host` has backed up the original.
     pub fn find_possible_rehearsal(
@@ -263,8 +287,7 @@ impl Listing {
         let latest = steps.last()?;
         let at = steps.iter().rposition(|step| step.line != latest.line)?;
         let (original, first) = (steps[at], steps[at + 1]);
-        let is_lost =
-            |loss: &super::Loss| loss.after.time <= first.started && loss.restored.is_some();
+        let is_lost = |loss: &Loss| loss.after.time <= first.started && loss.restored.is_some();
         let is_recovery = self.lineage.losses.0.iter().any(is_lost);
         (first.has_moved() && !is_recovery && latest.closely_follows(original))
             .then_some(MovedCluster { original: original.id, first: first.id })

@@ -197,3 +197,17 @@ fn other_data_at_the_same_addresses_is_a_loss() {
         assert_eq!(lineage.losses.find_reported().map(|it| it.kind), Some(kind), "{second}");
     }
 }
+
+#[test]
+fn confirmation_under_shared_name_covers_no_other_loss() {
+    let own = |uid: &str| format!("http://a:2379 id1 peer1 uid={uid}");
+    let other = "http://b:2379 id2 peer2 uid=other".to_owned();
+    let emptied_twice = daily(&[own("1"), own("2"), other, own("3")]);
+    for (manifests, is_alone) in [(emptied_twice, true), (copies("100 50 110 60"), false)] {
+        let (listing, last) = (list(&manifests, &Annotations::default()), &manifests[3]);
+        assert!(listing.find_shared_name(None).unwrap().is_concurrent);
+        let losses = &listing.lineage.losses;
+        let alone = listing.find_loss_confirmed_alone(last.id, (&[], losses), last.started);
+        assert_eq!(alone.map(|loss| loss.after.backup), is_alone.then_some(last.id));
+    }
+}

@@ -175,9 +175,8 @@ async fn list_backups(
         Arc::new(LogRun { log, last: stretch.revisions.last, until: stretch.until() })
     };
     let runs: Vec<_> = stretches.iter().map(to_run).collect();
-    let stretch_of = |backup: &ListedBackup| {
-        stretches.iter().position(|it| it.bases.iter().any(|base| base.id() == backup.id()))
-    };
+    let stretch_of =
+        |backup: &ListedBackup| stretches.iter().position(|it| it.has_base(backup.id()));
     let timeline_of = |backup| stretch_of(backup).map(|at| stretches[at].timeline.start.id);
 
     let own = listing.get(point.chosen.backup.id()).unwrap_or(&point.chosen.backup);
