@@ -15,7 +15,7 @@ use hosts::{quote, spec::Service};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::BTreeSet,
-    fs, io,
+    fs,
     net::{IpAddr, SocketAddr, TcpStream, UdpSocket},
 };
 
@@ -73,9 +73,7 @@ fn list_addresses(local: &LocalMember, prefix: &str) -> Vec<SocketAddr> {
 }
 
 fn find_missing(addresses: &[SocketAddr]) -> Option<IpAddr> {
-    addresses.iter().map(SocketAddr::ip).find(|ip| {
-        UdpSocket::bind((*ip, 0)).is_err_and(|it| it.kind() == io::ErrorKind::AddrNotAvailable)
-    })
+    addresses.iter().map(SocketAddr::ip).find(|ip| hosts::discover::cannot_bind(*ip))
 }
 
 /// The host's address on the route to the old one, or else its only address. Nothing is sent.

@@ -219,7 +219,7 @@ mod tests {
         let mut seen = observe(500, 5, Some(500));
         seen.backups.as_mut().unwrap().report.clusters[0].peer_urls =
             vec!["https://a:2380".to_owned(), "https://b:2380".to_owned()];
-        let replace = "lifeboat recover replace all-members.yaml m1 --cluster etcd --discover a,b";
+        let replace = "lifeboat recover replace";
         let restore = "lifeboat recover run c.yaml --backup REPOSITORY_OR_FILE";
         seen.assert_findings("data_lost", &[replace, restore]);
     }

@@ -40,6 +40,7 @@ impl Observations {
             Some(platform) => {
                 Step::manual(format!("replace the member: {}", replace_advice(platform)))
             }
+            None if self.cluster_file.is_none() => self.replace_on_host(member, text),
             None => Step::run(text, self.recover_command("replace", &name)),
         };
         match self.has_quorum() {
@@ -48,6 +49,13 @@ impl Observations {
             Some(false) => vec![step.prefixed("once the cluster has quorum, ")],
             None => vec![step.prefixed("if the other members have quorum, ")],
         }
+    }
+
+    /// The replacement that needs no cluster file, and runs on the member's own host.
+    pub(crate) fn replace_on_host(&self, member: &MemberFacts, text: &str) -> Step {
+        let mut command = "lifeboat recover replace".to_owned();
+        command.extend(self.invocation.cluster.iter().map(|name| format!(" --cluster {name}")));
+        Step { host: member.name_other_host(), ..Step::run(text, command) }
     }
 
     /// Removes the reasons for which `recover replace` would refuse: etcd adds no member while
@@ -116,8 +124,13 @@ impl Observations {
         let choose = Step::manual(format!(
             "{name} has the higher revision, so the others may have lost their data; decide whose data is correct"
         ));
-        let replace = self.replace_member(member).into_iter();
-        let replace = replace.map(|step| step.prefixed("to keep the others' data, "));
+        let mut replace = self.replace_member(member);
+        if let Some(Step { command: Some(command), .. }) = replace.last_mut()
+            && self.cluster_file.is_none()
+        {
+            *command += " --allow-healthy";
+        }
+        let replace = replace.into_iter().map(|step| step.prefixed("to keep the others' data, "));
         let rebuild = self.rebuild_running(name, &format!("to keep the data of {name}, "));
         [choose].into_iter().chain(replace).chain(rebuild).collect()
     }
@@ -171,10 +184,6 @@ impl Observations {
         };
         match (self.platform(), &self.cluster_file) {
             (None, Some(file)) => line(&[command, &quote(&file.to_string_lossy()), arguments]),
-            (None, None) if command == "replace" => {
-                let name = name.unwrap_or("etcd");
-                line(&["replace cluster.yaml", arguments, "--cluster", name, &discover])
-            }
             (Some(platform), _) if self.has_only_procedure() => {
                 line(&["plan --platform", platform.id(), arguments, &cluster, &discover])
             }
@@ -274,11 +283,15 @@ impl MemberFacts {
     /// Stops a static pod for `recover`, which needs its manifest, and restarts the kubelet.
     fn stop_keeping_manifest(&self) -> Step {
         let stop = "systemctl stop kubelet && crictl ps -q --name '^etcd$' | xargs -r crictl stop";
-        let host = self.host.clone().or_else(|| self.local.is_none().then(|| self.name.clone()));
         Step {
-            host,
+            host: self.name_other_host(),
             ..Step::run("stop the kubelet and etcd, and leave the manifest in place", stop)
         }
+    }
+
+    /// Its host or its name, unless it is on this machine.
+    fn name_other_host(&self) -> Option<String> {
+        self.host.clone().or_else(|| self.local.is_none().then(|| self.name.clone()))
     }
 
     fn service(&self) -> Option<&Service> {

@@ -49,4 +49,5 @@ pub use examine::{Examination, ExamineError, Invocation, Scope};
 pub use finding::{Cause, Finding, Severity, Step};
 pub use fix::{FixError, FixPlan};
 pub use health::EndpointState;
+pub use logs::find_exit;
 pub use request::answer_request;

@@ -217,9 +217,7 @@ impl LocalMember {
             source: ["data-dir", "name"].into_iter().find_map(|flag| Source::of(config, flag)),
             flags: config.flags().map(str::to_owned).collect(),
             initial_cluster: config.initial_cluster(),
-            forces_new_cluster: config
-                .get("force-new-cluster")
-                .is_some_and(|it| ["1", "t", "true"].contains(&&*it.to_lowercase())),
+            forces_new_cluster: hosts::discover::forces_new_cluster(config),
             log_file: outputs.find(|it| it.starts_with('/')).map(PathBuf::from),
             ..Self::default()
         }

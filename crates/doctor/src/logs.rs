@@ -8,8 +8,9 @@ mod sources;
 pub(crate) use messages::DISK_CURE;
 pub(crate) use rules::{add_evidence, diagnose, join_cluster};
 
-use crate::{Cause, facts::MemberFacts, files::Layout, live::FaultKind};
+use crate::{Cause, facts::MemberFacts, files::Layout, live::FaultKind, local::LocalMember};
 use entry::{Level, parse, redact};
+use hosts::spec::Service;
 use jiff::Timestamp;
 use messages::{EXITS, FROM_PEERS, Message, NOISE, OUT_OF_MEMORY, SLOW_SYNC, SUPERVISOR_RESULTS};
 use serde::{Deserialize, Serialize};
@@ -148,6 +149,16 @@ pub(crate) fn read(member: &mut MemberFacts, limit: Duration) {
         (log.exit, log.is_exit_current) = (vec![redact(&kill)], true);
     }
     member.log = log;
+}
+
+/// Returns the redacted error with which this host's etcd has exited after `since`. A supervisor's
+/// timeout does not count, because etcd may have been waiting for its peers.
+pub fn find_exit(service: &Service, since: Timestamp) -> Option<String> {
+    let local = LocalMember { service: Some(service.clone()), ..LocalMember::default() };
+    let mut lines = sources::read(&local, Duration::from_secs(5));
+    lines.retain(|line| line.at > since);
+    let log = analyse(&lines, Timestamp::now().as_second());
+    (log.has_exited() && !log.exit_has(&["timed out"])).then(|| log.exit[0].clone())
 }
 
 /// The time of a line may be rounded down, so a log file's own time counts too.

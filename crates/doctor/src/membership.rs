@@ -8,7 +8,7 @@ use crate::{
     finding::{Cause, Finding, Step},
     live::{ListedMember, MemberState},
 };
-use hosts::{discover::host_of_url, platform::replace_advice, quote};
+use hosts::{discover::host_of_url, platform::replace_advice};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The `--etcd-servers` of the API server on this host.
@@ -117,7 +117,7 @@ fn report_foreign_contact(seen: &Observations) -> Option<Finding> {
     Some(
         Finding::about(member, Cause::OtherCluster, predicate)
             .evidence([format!("recent warning: `{warning}`")])
-            .cure([replace(seen, member, &find_peers(seen, member)?.1), Step::manual(other)]),
+            .cure([replace(seen, member), Step::manual(other)]),
     )
 }
 
@@ -180,7 +180,7 @@ pub(crate) fn list_initial(member: &MemberFacts) -> Vec<ListedMember> {
 /// once its data is deleted. Restoring it while the others serve would split the cluster.
 pub(crate) fn prefer_replacement(seen: &Observations, findings: &mut [Finding]) {
     let ([member], 0..=1) = (&seen.members[..], seen.listed_members().len()) else { return };
-    let Some((sign, hosts)) = find_peers(seen, member) else { return };
+    let Some(sign) = find_peers(seen, member) else { return };
     let runs = |step: &Step, command| step.command.as_ref().is_some_and(|it| it.contains(command));
     for finding in findings {
         let restores = |it| runs(it, "lifeboat recover run") || runs(it, "lifeboat recover plan");
@@ -194,23 +194,22 @@ pub(crate) fn prefer_replacement(seen: &Observations, findings: &mut [Finding]) 
         if let Some(step) = finding.cure.get_mut(at) {
             step.text.insert_str(0, "only if no other members have quorum: ");
         }
-        finding.cure.insert(at, replace(seen, member, &hosts));
+        finding.cure.insert(at, replace(seen, member));
         finding.evidence.push(sign.to_owned());
     }
 }
 
-/// A sign that a member which lists only itself has peers, and the hosts of all members.
-fn find_peers(seen: &Observations, member: &MemberFacts) -> Option<(&'static str, Vec<String>)> {
+/// A sign that a member which lists only itself has peers.
+fn find_peers(seen: &Observations, member: &MemberFacts) -> Option<&'static str> {
     let clusters = seen.backups.iter().flat_map(|backups| &backups.report.clusters);
     let backed_up = list_hosts(clusters.flat_map(|cluster| &cluster.peer_urls));
     let initial = list_hosts(list_initial(member).iter().filter_map(|it| it.peer_urls.last()));
     if backed_up.len() > 1 {
-        Some(("a backup lists other members", backed_up))
+        Some("a backup lists other members")
     } else if initial.len() > 1 {
-        Some(("its --initial-cluster lists other members", initial))
+        Some("its --initial-cluster lists other members")
     } else {
-        let sign = "its log shows that other members contact it";
-        member.log.shows_peers().then(|| (sign, vec!["HOST".to_owned(); 3]))
+        member.log.shows_peers().then_some("its log shows that other members contact it")
     }
 }
 
@@ -218,15 +217,12 @@ fn list_hosts<'u>(urls: impl Iterator<Item = &'u String>) -> Vec<String> {
     Vec::from_iter(urls.filter_map(|url| host_of_url(url)).collect::<BTreeSet<_>>())
 }
 
-/// A cluster file, if there is one, lacks the other members, so the command generates a new one.
-fn replace(seen: &Observations, member: &MemberFacts, hosts: &[String]) -> Step {
+/// A cluster file, if there is one, lacks the other members, so the command does not use it.
+fn replace(seen: &Observations, member: &MemberFacts) -> Step {
     let text = "run `lifeboat doctor` on the other members' hosts; if they have quorum, replace \
                 this member, because a restore would split the cluster";
     if let Some(platform) = seen.platform() {
         return Step::manual(format!("{text}: {}", replace_advice(platform)));
     }
-    let (name, hosts) = (quote(member.etcd_name()), quote(&hosts.join(",")));
-    let cluster = seen.invocation.cluster.as_deref().unwrap_or("etcd");
-    let flags = format!("--cluster {cluster} --discover {hosts}");
-    Step::run(text, format!("lifeboat recover replace all-members.yaml {name} {flags}"))
+    seen.replace_on_host(member, text)
 }

@@ -15,6 +15,7 @@ mod finding;
 mod gather;
 mod host;
 mod overlay;
+mod start;
 mod visit;
 
 pub use cluster::{
@@ -25,4 +26,5 @@ pub use finding::Finding;
 pub use gather::{GatherError, HostInventory};
 pub use host::{HostEtcd, HostReport, TLS_SETTINGS, examine_host};
 pub use overlay::FileOverlay;
+pub use start::{StartRisks, cannot_bind, forces_new_cluster};
 pub use visit::{visit_host, visit_hosts, visit_this_host, visit_this_host_for};

@@ -67,8 +67,12 @@ impl<'a> ScriptFrame<'a> {
 
     /// The run's folder for this member, quoted.
     pub fn run_dir(&self) -> String {
-        let folder = self.state_dir.join("recover").join(self.run).join(folder_name(self.label));
-        quote_path(&folder)
+        quote_path(&self.run_path())
+    }
+
+    /// The same directory, unquoted.
+    pub fn run_path(&self) -> std::path::PathBuf {
+        self.state_dir.join("recover").join(self.run).join(folder_name(self.label))
     }
 
     /// The file that says which run may change this member, quoted.

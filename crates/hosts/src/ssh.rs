@@ -27,6 +27,7 @@ use std::{
     time::Duration,
 };
 use tokio::{
+    io::{BufReader, copy_buf},
     process::{Child, Command},
     time::{Instant, timeout},
 };
@@ -46,6 +47,8 @@ const FOLDER_PREFIX: &str = "lifeboat-ssh-";
 const STALE_AFTER: Duration = Duration::from_secs(60);
 /// How often the progress of a transfer is reported.
 const TICK: Duration = Duration::from_millis(200);
+/// Separates the output of a transfer command from that of login scripts.
+const OUTPUT_START: &str = "lifeboat-output";
 
 mod error;
 mod local;
@@ -54,7 +57,7 @@ mod temporary;
 
 pub use error::HostError;
 pub use local::is_this_machine;
-use shell::Shell;
+use shell::{Shell, read_until};
 pub use temporary::TemporaryAgents;
 
 /// The ssh connections of this process, which all commands to a host share. They are closed on drop.
@@ -228,10 +231,11 @@ impl RemoteHost {
         let file = File::open(path).map_err(read)?;
         let mut progress = file.try_clone().map_err(read)?;
         let line = self.root_command_line(command);
-        let child = self.spawn_ssh(&line, Stdio::from(file), Stdio::piped())?;
+        let child = self.spawn_ssh(&line, Stdio::from(file))?;
         let size = progress.metadata().map_err(read)?.len();
         let output = watch_transfer(self, child, &mut progress, size, on_bytes, read).await?;
-        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+        let printed = String::from_utf8_lossy(&output.stdout);
+        Ok(printed.rsplit(OUTPUT_START).next().unwrap_or_default().trim_start().to_owned())
     }
 
     /// Runs `command`, and writes the `size` bytes that it prints to a new file here. Room for them is reserved first.
@@ -256,13 +260,20 @@ impl RemoteHost {
         }
         let mut progress = file.try_clone().map_err(write)?;
         let line = self.root_command_line(command);
-        let child = self.spawn_ssh(&line, Stdio::null(), Stdio::from(file))?;
-        watch_transfer(self, child, &mut progress, size, on_bytes, write).await.map(drop)
+        let mut child = self.spawn_ssh(&line, Stdio::null())?;
+        let mut printed =
+            BufReader::with_capacity(1 << 20, child.stdout.take().expect("it is piped"));
+        let receive = async {
+            read_until(&mut printed, OUTPUT_START, &|_| {}).await.map_err(HostError::NoSsh)?;
+            copy_buf(&mut printed, &mut tokio::fs::File::from_std(file)).await.map_err(write)
+        };
+        let watch = watch_transfer(self, child, &mut progress, size, on_bytes, write);
+        futures::try_join!(receive, watch).map(drop)
     }
 
     /// The command line for the host's login shell that runs `command` as root.
     fn root_command_line(&self, command: &str) -> String {
-        let inner = quote(&format!("main() {{\n{command}\n}}\nmain"));
+        let inner = quote(&format!("main() {{\n{command}\n}}\necho {OUTPUT_START}\nmain"));
         with_root_rights(&format!("sh -c {inner}"), self.sudo)
     }
 
@@ -270,9 +281,14 @@ impl RemoteHost {
         HostError::Silent { label: self.label.clone(), seconds: limit.as_secs() }
     }
 
-    fn spawn_ssh(&self, line: &str, stdin: Stdio, stdout: Stdio) -> Result<Child, HostError> {
+    fn spawn_ssh(&self, line: &str, stdin: Stdio) -> Result<Child, HostError> {
         let mut command = self.ssh_command(line);
-        command.stdin(stdin).stdout(stdout).kill_on_drop(true).spawn().map_err(HostError::NoSsh)
+        command
+            .stdin(stdin)
+            .stdout(Stdio::piped())
+            .kill_on_drop(true)
+            .spawn()
+            .map_err(HostError::NoSsh)
     }
 
     fn ssh_command(&self, line: &str) -> Command {

@@ -7,15 +7,17 @@ mod backup;
 mod confirm;
 mod discover;
 mod last_drill;
-mod left_out;
+mod local_member;
 mod next_commands;
 mod plan;
 mod platform;
 mod point;
-mod preflight;
 mod progress_view;
+mod proposal;
 mod replace;
 mod rescue;
+mod result;
+mod review;
 mod rollback;
 mod run;
 mod select_run;
@@ -75,10 +77,10 @@ impl RecoverCommand {
             _ => NextCommands::default(),
         };
         let result = match self {
-            Self::Plan(args) => args.run(context, &next),
+            Self::Plan(args) => args.run(context),
             Self::Run(args) => args.run(context, &next),
             Self::Replace(args) => args.run(context, &next),
-            Self::Rollback(args) => args.run(&next),
+            Self::Rollback(args) => args.run(context, &next),
             Self::Commit(args) => args.run(&next),
             Self::Status(args) => args.run(context),
             Self::Adopt(args) => args.run(&next),

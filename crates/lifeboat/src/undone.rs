@@ -92,11 +92,18 @@ pub(crate) fn find_live_cluster(
 impl UndoneSummary {
     /// Returns each line's label and text.
     pub(crate) fn to_lines(&self) -> Vec<(&'static str, String)> {
-        let mut lines = self.undone.as_ref().map(describe).unwrap_or_default();
-        lines.extend(self.undone_unread.iter().map(|UnreadSource { source, reason }| {
-            format!("cannot check {}: {}", name_source(*source), escape_to_one_line(reason))
-        }));
+        let mut lines = self.undone.as_ref().map(|it| describe(it, true)).unwrap_or_default();
+        lines.extend(self.undone_unread.iter().map(UnreadSource::describe));
         std::iter::once("undoes").chain(std::iter::repeat("")).zip(lines).collect()
+    }
+
+    /// Returns the counts and the objects, with the same labels. An outage explains why the live
+    /// cluster was not read.
+    pub(crate) fn to_brief_lines(&self) -> Vec<(&'static str, String)> {
+        let mut lines = self.undone.as_ref().map(|it| describe(it, false)).unwrap_or_default();
+        let unread = self.undone_unread.iter().filter(|it| it.source != LaterSource::Live);
+        lines.extend(unread.map(UnreadSource::describe));
+        lines.into_iter().map(|line| ("undoes", line)).collect()
     }
 
     /// Returns the lines in the layout of a plan.
@@ -105,7 +112,13 @@ impl UndoneSummary {
     }
 }
 
-fn describe(Undone { up_to, changes }: &Undone) -> Vec<String> {
+impl UnreadSource {
+    fn describe(&self) -> String {
+        format!("cannot check {}: {}", name_source(self.source), escape_to_one_line(&self.reason))
+    }
+}
+
+fn describe(Undone { up_to, changes }: &Undone, with_source: bool) -> Vec<String> {
     let LaterState { source, revision, time } = up_to;
     let deleted = match changes.deleted_keys {
         Some(keys) => format!(", {keys} deleted"),
@@ -120,6 +133,9 @@ fn describe(Undone { up_to, changes }: &Undone) -> Vec<String> {
         ),
         format!("according to {}, up to revision {revision}{time}{later}", name_source(*source)),
     ];
+    if !with_source {
+        lines = vec![format!("{}{later}", lines[0])];
+    }
     lines.extend(list_objects(&changes.created, "created since, to be removed"));
     lines.extend(
         changes

@@ -139,7 +139,8 @@ fn a_file_that_leaves_nothing_open_is_planned_at_once_and_again() {
     client.etcdctl(["snapshot", "save", saved]);
 
     let file = hosts.folder().join("whole.yaml");
-    let output = plan(&hosts, &file, &["--backup", saved, "--discover", &addresses(&hosts)[0]]);
+    let output =
+        plan(&hosts, &file, &["-v", "--backup", saved, "--discover", &addresses(&hosts)[0]]);
     assert_eq!(output.status.code(), Some(0), "{output:?}");
     let yaml = found(&output, &file);
     assert_has(&yaml, &[&format!("file: {saved}")]);
@@ -272,7 +273,7 @@ fn a_cluster_that_began_anew_is_recovered_and_none_is_replaced_from_it() {
     let said = String::from_utf8_lossy(&run.stderr);
     assert_eq!(run.status.code(), Some(0), "{said}");
     assert!(
-        said.contains("m1 is serving, but it was reinitialised with an empty data directory"),
+        said.contains("m1: etcd is serving, but it was reinitialised with an empty data directory"),
         "{said}"
     );
     let client = cluster.client();

@@ -11,11 +11,12 @@ use crate::{
 };
 use etcd_live::{AlarmKind, DataHash};
 use etcd_schema::{ClusterId, MemberId};
-use hosts::spec::{CLIENT_PORT, ClientCertificates, ResolvedHost};
+use hosts::spec::{CLIENT_PORT, ClientCertificates, ResolvedHost, Service};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::PathBuf,
+    time::{Duration, SystemTime},
 };
 use units::Revision;
 
@@ -23,8 +24,9 @@ mod ask;
 mod new_cluster;
 mod process;
 
-/// What the `lifeboat` on a host is asked about its member.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// What the `lifeboat` on a host is asked about its member. It may have a password, so it has no
+/// `Debug`.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct AgentQuestion {
     /// The client URLs of the member. The first one that answers is used.
@@ -39,6 +41,10 @@ pub struct AgentQuestion {
     pub user: Option<String>,
     /// The file with the user's password.
     pub password_file: Option<PathBuf>,
+    /// A user and a password from the command line, which take precedence.
+    pub login: Option<(String, String)>,
+    /// Which exit of etcd to report if the member does not respond. The front end reads the log.
+    pub exit: Option<ExitQuestion>,
     /// For how long the member is asked again until it is healthy.
     pub wait_seconds: u64,
     /// The revision up to which the data are hashed. Without one, no hash is computed.
@@ -67,6 +73,25 @@ pub struct AgentQuestion {
     /// A question for the API server instead of etcd. The front end provides the client.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kubernetes: Option<KubernetesQuestion>,
+}
+
+/// Selects the exits of an etcd that a run has started.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ExitQuestion {
+    /// The service that runs etcd.
+    pub service: Service,
+    /// The file that the run has touched just before the start.
+    pub(crate) mark: PathBuf,
+    /// The user may have fixed the cause of an older exit, and then resumed the run.
+    pub(crate) within: Duration,
+}
+
+impl ExitQuestion {
+    /// The time after which an exit counts, by the host's clock.
+    pub fn since(&self) -> Option<jiff::Timestamp> {
+        let started = self.mark.metadata().and_then(|it| it.modified()).ok()?;
+        started.max(SystemTime::now() - self.within).try_into().ok()
+    }
 }
 
 /// A test write that proves that the cluster takes writes.
@@ -133,6 +158,10 @@ pub struct AgentAnswer {
     pub may_be_serving: bool,
     /// Why the member is not healthy, or what else has failed.
     pub error: Option<String>,
+    /// The error with which etcd has exited, for [`AgentQuestion::exit`].
+    pub exit: Option<String>,
+    /// The size of its database.
+    pub bytes: u64,
     /// The id of the member. It is 0 if the member did not answer.
     pub member_id: MemberId,
     /// The id of its cluster.

@@ -9,10 +9,14 @@ use crate::{
     rescue::{RescueSource, SurvivingData, most_recent_data},
     text::count_revisions,
 };
+use Weight::{Better, Check, Detail};
 use jiff::{SignedDuration, Timestamp};
 use recovered::{ServedLast, compare_across_recovery, doubt_ranking};
 use requested::{advise_on_point, describe_member_point};
-use std::fmt::Write as _;
+use std::{
+    fmt::Write as _,
+    iter::{repeat, repeat_n},
+};
 use units::Revision;
 
 mod recovered;
@@ -21,6 +25,17 @@ mod requested;
 /// Smaller differences between the times of two machines mean nothing, as clocks differ and files have times in whole seconds.
 const CLOCKS: SignedDuration = SignedDuration::from_secs(5);
 const BACKUP: &str = "the backup";
+
+/// How much a line of advice matters for the choice of the data.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Weight {
+    /// Another choice loses less.
+    Better,
+    /// Another choice may lose less.
+    Check,
+    /// It supports the plan.
+    Detail,
+}
 
 /// The backup or the data of a member, as one row of the comparison.
 struct ComparedSource<'a> {
@@ -34,10 +49,7 @@ pub(crate) fn render_comparison(plan: &RecoveryPlan, now: Timestamp) -> String {
     if plan.survivors.is_empty() {
         return String::new();
     }
-    let backup = match plan.rescue {
-        Some(_) => plan.other_backup.as_ref(),
-        None => Some(&plan.backup),
-    };
+    let backup = find_backup(plan);
     let best = most_recent_data(&plan.survivors);
     let of_backup =
         backup.map(|backup| ComparedSource { name: BACKUP, contents: backup.lineage() });
@@ -86,10 +98,14 @@ pub(crate) fn render_comparison(plan: &RecoveryPlan, now: Timestamp) -> String {
         let line: String = cells.map(|(cell, width)| format!("  {cell:<width$}")).collect();
         let _ = writeln!(text, "{}", line.trim_end());
     }
-    for line in advice_lines(plan, backup, best) {
+    for (_, line) in advice_lines(plan) {
         let _ = writeln!(text, "\n  {line}");
     }
     text
+}
+
+fn find_backup(plan: &RecoveryPlan) -> Option<&ChosenBackup> {
+    if plan.rescue.is_some() { plan.other_backup.as_ref() } else { Some(&plan.backup) }
 }
 
 fn choice_mark(chosen: bool) -> char {
@@ -137,77 +153,95 @@ fn describe_lost_writes(
 }
 
 /// Lists what an operator must know to choose.
-fn advice_lines(
-    plan: &RecoveryPlan,
-    backup: Option<&ChosenBackup>,
-    best: Option<&SurvivingData>,
-) -> Vec<String> {
+pub(crate) fn advice_lines(plan: &RecoveryPlan) -> Vec<(Weight, String)> {
+    let (backup, best) = (find_backup(plan), most_recent_data(&plan.survivors));
     let mut lines = Vec::new();
     for survivor in plan.survivors.iter().filter(|survivor| !survivor.is_usable()) {
         let trouble = survivor.held.trouble.as_deref().unwrap_or_default();
-        lines.push(format!("{}'s data: {trouble}", survivor.label));
+        let is_chosen = plan.rescue.as_ref().is_some_and(|it| it.member == survivor.label);
+        let weight = if is_chosen { Check } else { Detail };
+        lines.push((weight, format!("{}'s data: {trouble}", survivor.label)));
     }
-    let sound = plan.survivors.iter().filter(|survivor| survivor.held.revision.is_some());
-    let sound = sound.filter(|survivor| survivor.is_usable()).count();
     let member_point =
         plan.rescue.as_ref().and_then(|rescue| describe_member_point(plan, &rescue.member));
     let wants_latest = plan.requested_point().is_none() && member_point.is_none();
-    // The old cluster may have had members that the plan omits.
-    let old_quorums = plan.survivors.iter().map(|survivor| survivor.held.members.len() / 2 + 1);
-    if wants_latest && sound >= old_quorums.fold(plan.quorum(), usize::max) {
-        lines.push(
-            "A majority of the members still have their data. If you can start them, do that instead: no data is lost.".to_owned(),
-        );
+    if wants_latest && best.is_some_and(|best| has_intact_majority(plan, best)) {
+        let text = "A majority of the members still have their data. If you can start them, do that instead: no data is lost.";
+        lines.push((Better, text.to_owned()));
     }
     for survivor in plan.survivors.iter().filter(|survivor| survivor.held.counted_only) {
-        lines.push(format!(
-            "{}'s revision is that of its database; its WAL has {} more entries to apply.",
-            survivor.label,
-            survivor.held.log.map_or(0, |log| log.entries)
-        ));
+        let (label, entries) = (&survivor.label, survivor.held.log.map_or(0, |log| log.entries));
+        lines.push((Detail, format!(
+            "{label}'s revision is that of its database; its WAL has {entries} more entries to apply."
+        )));
     }
     if let Some(line) = member_point {
-        lines.push(line);
+        lines.push((Check, line));
         return lines;
     }
     let Some(best) = best else { return lines };
     match (&plan.rescue, plan.requested_point()) {
-        (None, Some(at)) => lines.push(advise_on_point(plan, at, best)),
+        (None, Some(at)) => {
+            let weight = if plan.backup.is_before_point { Check } else { Detail };
+            lines.push((weight, advise_on_point(plan, at, best)));
+        }
         (None, None) => lines.push(recommend_source(plan, best)),
         (Some(rescue), _) => lines.extend(describe_chosen_member(plan, rescue, best, backup)),
     }
-    lines.extend(doubt_ranking(plan, best).filter(|_| wants_latest));
+    lines.extend(doubt_ranking(plan, best).filter(|_| wants_latest).map(|line| (Check, line)));
     lines
 }
 
+/// Whether the cluster of `best` has enough members for a quorum, and all writes of the backup.
+fn has_intact_majority(plan: &RecoveryPlan, best: &SurvivingData) -> bool {
+    let lineage = best.held.lineage();
+    let peers = plan.survivors.iter().filter(|it| {
+        it.is_usable() && it.held.lineage().relation_to(&lineage) == LineageRelation::SameCluster
+    });
+    // The old cluster may have had members that the plan omits.
+    peers.count() >= plan.quorum().max(best.held.members.len() / 2 + 1)
+        && best.held.revision > Some(Revision::FIRST)
+        && find_backup(plan).is_none_or(|backup| {
+            !backup.precedes_loss
+                && best.held.greatest_revision() >= backup.revision
+                && lineage.relation_to(&backup.lineage()) != LineageRelation::OtherCluster
+        })
+}
+
 /// Recommends the backup or the data of a member, where the backup is planned.
-fn recommend_source(plan: &RecoveryPlan, best: &SurvivingData) -> String {
+fn recommend_source(plan: &RecoveryPlan, best: &SurvivingData) -> (Weight, String) {
     let (label, backup) = (&best.label, &plan.backup);
     let flag = format!("to use {label}'s data instead of the backup: --from-member {label}");
-    if backup.precedes_loss {
-        return "Recommended: the backup, which is from before etcd lost its data".to_owned();
+    if backup.precedes_loss || best.held.greatest_revision() == Some(Revision::FIRST) {
+        let text = "Recommended: the backup, which is from before etcd lost its data";
+        return (Detail, text.to_owned());
     }
     let (Some(held), Some(of_backup)) = (best.held.greatest_revision(), backup.revision) else {
-        return compare_times(best, backup, &flag);
+        return (Check, compare_times(best, backup, &flag));
     };
     match best.held.lineage().relation_to(&backup.lineage()) {
         LineageRelation::SameCluster if held > of_backup => {
             let by = if best.held.counted_only { "up to " } else { "" };
             let more = count_revisions(held.writes_since(of_backup));
-            format!("Recommended: {label}'s data, newer than the backup by {by}{more}; {flag}")
+            (
+                Better,
+                format!("{label} has {by}{more} more; to keep them, add --from-member {label}"),
+            )
         }
         LineageRelation::SameCluster => {
-            format!("Recommended: the backup; {label}'s data is not newer")
+            (Detail, format!("Recommended: the backup; {label}'s data is not newer"))
         }
         LineageRelation::Recovered => match compare_across_recovery(plan, best, backup) {
-            (ServedLast::Backup, text) => text,
-            (ServedLast::Member, text) => format!("{text}; {flag}"),
+            (ServedLast::Backup, text) => (Detail, text),
+            (ServedLast::Member, text) => (Better, format!("{text}; {flag}")),
             (ServedLast::Unknown, text) => {
-                format!("{text}. To restore {label}'s data: --from-member {label}")
+                (Check, format!("{text}. To restore {label}'s data: --from-member {label}"))
             }
         },
-        LineageRelation::OtherCluster => format!("{}; {flag}", describe_strangers(label)),
-        LineageRelation::Unknown => format!("{}; {flag}", describe_unknown_relation(label)),
+        LineageRelation::OtherCluster => (Check, format!("{}; {flag}", describe_strangers(label))),
+        LineageRelation::Unknown => {
+            (Check, format!("{}; {flag}", describe_unknown_relation(label)))
+        }
     }
 }
 
@@ -256,11 +290,11 @@ fn describe_chosen_member(
     rescue: &RescueSource,
     best: &SurvivingData,
     backup: Option<&ChosenBackup>,
-) -> Vec<String> {
+) -> Vec<(Weight, String)> {
     let mut lines = Vec::new();
     let label = &rescue.member;
     let Some(chosen) = plan.survivors.iter().find(|survivor| survivor.label == *label) else {
-        return lines;
+        return Vec::new();
     };
     let backup = backup.filter(|backup| backup.revision.is_some());
     let kinship = backup.map(|backup| chosen.held.lineage().relation_to(&backup.lineage()));
@@ -292,7 +326,9 @@ fn describe_chosen_member(
             "Recommended: {0}'s data, which is more recent than {label}'s: --from-member {0}",
             best.label
         ));
-    } else if lines.is_empty() {
+    }
+    let objections = lines.len();
+    if lines.is_empty() {
         lines.push(format!("{label} has the most recent surviving data."));
     }
     match chosen.held.log {
@@ -311,15 +347,14 @@ fn describe_chosen_member(
         }
         None => {}
     }
-    lines
+    repeat_n(Check, objections).chain(repeat(Detail)).zip(lines).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::{
-        PlanDetail, plan::tests::example_plan, render_runbook, render_summary,
-        rescue::tests::example_survivor,
+        plan::tests::example_plan, render_runbook, render_summary, rescue::tests::example_survivor,
     };
     use etcd_schema::MemberId;
 
@@ -350,7 +385,7 @@ What there is to restore from (*: used by this plan)
   * the backup            100       2026-11-22T15:00:00Z  60m  50 revisions that m2 has
     m2's data, etcd runs  150       2026-11-22T15:58:00Z  2m   writes that only other members had
 
-  Recommended: m2's data, newer than the backup by 50 revisions; to use m2's data instead of the backup: --from-member m2
+  m2 has 50 revisions more; to keep them, add --from-member m2
 "
         );
         plan.survivors[0].held.revision = Some(Revision(90));
@@ -368,7 +403,7 @@ What there is to restore from (*: used by this plan)
         let mut plan = example_plan();
         plan.spec.hosts.truncate(1);
         plan.survivors = vec![example_survivor("m1", 150, 3, 200)];
-        let advice = advice_lines(&plan, None, None).join("\n");
+        let advice = render_comparison(&plan, now());
         assert!(!advice.contains("A majority"), "{advice}");
     }
 
@@ -399,7 +434,7 @@ What there is to restore from (*: used by this plan)
             render_summary(&plan, now())
                 .contains("lost      writes that had not yet reached m2 from other members")
         );
-        let text = render_runbook(&plan, now(), PlanDetail::Steps);
+        let text = render_runbook(&plan, now());
         let steps = [
             "Lock the hosts for this run",
             "Stop etcd on m2",
@@ -505,6 +540,6 @@ What there is to restore from (*: used by this plan)
         plan.survivors = vec![example_survivor("m2", 100, 3, 200)];
         plan.survivors[0].held.counted_only = true;
         plan.survivors[0].held.log.as_mut().unwrap().entries = 12;
-        says(&plan, &["100+", "its WAL has 12 more entries", "by up to 12 revisions"]);
+        says(&plan, &["100+", "its WAL has 12 more entries", "has up to 12 revisions"]);
     }
 }

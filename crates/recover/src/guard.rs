@@ -96,7 +96,7 @@ pub enum ClusterInUse {
 }
 
 /// Fails if the members' answers do not show that the cluster has stopped serving.
-pub fn refuse_cluster_in_use(
+pub(crate) fn refuse_cluster_in_use(
     answers: &[(String, AgentAnswer)],
     backup: &ChosenBackup,
 ) -> Result<(), ClusterInUse> {

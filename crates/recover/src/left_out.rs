@@ -10,11 +10,15 @@ mod search;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use on_host::{PeerAnswer, PeerQuestion};
+pub(crate) use on_host::{PeerAnswer, PeerQuestion, list_client_urls};
 pub use search::StoredMembers;
+pub(crate) use search::{PeerSearch, list_of};
 
 use etcd_schema::{Member, MemberId};
-use hosts::{discover::host_of_url, platform::Platform};
+use hosts::{
+    discover::{host_of_url, remote_host_of_url},
+    platform::Platform,
+};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -80,6 +84,15 @@ impl LeftOut {
         let live = self.probes.values().filter_map(|probe| self.judge_live(probe, unrelated));
         let recorded = self.lists.iter().filter_map(|list| self.judge_recorded(list, unrelated));
         live.chain(recorded).rev().max_by_key(|(risk, _)| *risk)
+    }
+
+    /// The hosts of the recovered cluster's members that can rejoin it afterwards.
+    pub(crate) fn list_absent_hosts(&self) -> Vec<String> {
+        let own = self.lists.iter().filter(|list| list.members.iter().any(|it| self.includes(it)));
+        let absent = own.take(1).flat_map(|list| self.select(&list.members));
+        let absent = absent.filter(|it| !self.is_replaced(it));
+        let hosts = absent.filter_map(|it| remote_host_of_url(&it.peer_urls[0]));
+        Vec::from_iter(hosts.collect::<BTreeSet<_>>())
     }
 
     fn judge_live(&self, probe: &Probe, unrelated: &[String]) -> Option<(SplitRisk, MemberList)> {
@@ -193,7 +206,7 @@ fn addresses(member: &Member) -> impl Iterator<Item = String> {
 }
 
 /// A member of which only the peer URLs are known.
-fn member_at(peer_urls: Vec<String>) -> Member {
+pub(crate) fn member_at(peer_urls: Vec<String>) -> Member {
     let (id, name) = (MemberId::default(), String::new());
     Member { id, name, peer_urls, client_urls: Vec::new(), is_learner: false }
 }

@@ -10,6 +10,7 @@
 //! | --- | --- |
 //! | `survey`, `agent` | the state of hosts and members; the agent queries etcd on its own host |
 //! | `setup` | without a cluster file: finds the hosts, and the files and backup service of each |
+//! | `planner` | gathers the facts, and turns them into a plan and its refusals |
 //! | `guard`, `selection`, `source` | whether the cluster may be stopped, and what is restored |
 //! | `left_out` | whether the members that a recovery leaves out have quorum |
 //! | `plan`, `steps`, `runbook` | the run as data, as shell scripts, and as printed text |
@@ -34,6 +35,7 @@ mod left_out;
 mod lineage;
 mod old_data;
 mod plan;
+mod planner;
 mod point;
 mod replace;
 mod request;
@@ -50,11 +52,12 @@ mod text;
 
 pub use adopt::{AdoptError, AdoptableRun, RunHistory, find_adoptable_runs};
 pub use agent::{
-    AgentAnswer, AgentQuestion, ExpectedHash, MembershipChange, WriteProbe, find_cluster_faults,
+    AgentAnswer, AgentQuestion, ExitQuestion, ExpectedHash, MembershipChange, WriteProbe,
+    find_cluster_faults,
 };
 pub use build::{BuildError, BuiltData, DataHashes, build_member_data};
 pub use claim::{RunElsewhere, RunHolder, UnreachedHosts};
-pub use guard::{ClusterInUse, ServingCluster, refuse_cluster_in_use};
+pub use guard::{ClusterInUse, ServingCluster};
 pub use journal::{
     ClusterLock, FindRunError, Journal, JournalError, JournalLine, JournalLineKind, RunState,
     RunStore, StepTime,
@@ -68,7 +71,8 @@ pub use plan::{
     AgentProgram, ChosenBackup, HeldHosts, PreflightFindings, PullSettings, RecoveryPlan,
     RevisionBump,
 };
-pub use replace::{DENIED, LEARNER_ON_DISK, MemberReplacement, ReplaceError, ReplaceRequest};
+pub use planner::{Goal, PlanError, PlanFacts, PlanRequest, Refusal, Review, plan_run};
+pub use replace::{DENIED, LEARNER_ON_DISK, MemberReplacement, PeerHints, ReplaceError};
 pub use request::{PointMatch, RecoveryRequest, RequestedPoint};
 pub use rescue::{
     DataDirContents, LogBeyondDatabase, RescueSource, RescuedSnapshot, SurvivingData,
@@ -79,13 +83,13 @@ pub use run::{
     RunEvent, RunReport, RunStanding, RunWatcher, VerifiedCluster,
 };
 pub use runbook::{
-    PlanDetail, describe_built_data, describe_membership, describe_rollback, list_old_data,
+    describe_built_data, describe_membership, describe_rollback, list_old_data, render_brief,
     render_runbook, render_shell_script, render_summary, warn_not_serving,
 };
 pub use selection::{BackupLocation, select_cluster, select_point};
 pub use setup::{
     DiscoveredCluster, DiscoveryError, DiscoveryRequest, HostSecrets, HostSetup, StepInputs,
-    describe_setups, list_manual_steps,
+    list_manual_steps,
 };
 pub use source::{ChosenSource, MemberDataError};
 pub use spec_changes::SpecChanged;

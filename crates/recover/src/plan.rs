@@ -85,6 +85,9 @@ pub struct RecoveryPlan {
     /// members of a run must agree.
     #[serde(default)]
     pub raises_counters: bool,
+    /// The hosts of the members that the recovery leaves out, which can rejoin afterwards.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub absent_hosts: Vec<String>,
     /// What the run does for Kubernetes.
     #[serde(default)]
     pub kubernetes: KubernetesPlan,
@@ -468,6 +471,7 @@ hosts:
             pull: None,
             setups: BTreeMap::new(),
             files_only: false,
+            absent_hosts: Vec::new(),
             raises_counters: true,
             kubernetes: KubernetesPlan::default(),
             agent: AgentProgram {

@@ -39,12 +39,13 @@ use hosts::{
 };
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, fs, io, ops::RangeInclusive, path::Path};
+use units::Revision;
 
 mod outlier;
-mod request;
+mod peers;
 
 pub(crate) use outlier::describe_hashes;
-pub use request::ReplaceRequest;
+pub use peers::PeerHints;
 
 /// What to do if the members refuse the user that asks.
 pub const DENIED: &str = "in the cluster file, set etcd.user to a user with the root role, and \
@@ -89,6 +90,9 @@ pub struct MemberReplacement {
     pub learner: bool,
     /// The labels of healthy members. The cluster is asked and changed through the first one that answers.
     pub through: Vec<String>,
+    /// The other members' client URLs, if the run has only the replaced member's host.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub peers: BTreeMap<String, Vec<String>>,
     /// Other members that seem to be lost too, with the URLs at which clients reached them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub lost_too: BTreeMap<String, Vec<String>>,
@@ -111,6 +115,17 @@ pub enum ReplaceError {
         indent_lines(why)
     )]
     NoQuorum { why: Vec<String> },
+    /// Nothing names another member.
+    #[error("found no other member in this host's settings, data or backups")]
+    NoPeers,
+    /// The known addresses lead to more than one cluster.
+    #[error("the other members run separate clusters; choose one{}", indent_lines(clusters))]
+    SeveralClusters { clusters: Vec<String> },
+    /// The member would join a cluster that may have lost data.
+    #[error(
+        "the other members may have lost data: they are at revision {revision}, but {holder} is at {known}"
+    )]
+    Behind { revision: Revision, holder: String, known: Revision },
     /// The members refuse the user that asks.
     #[error("the members denied access{}", indent_lines(why))]
     Denied { why: Vec<String> },
@@ -188,6 +203,12 @@ impl Explain for ReplaceError {
                 "recover the whole cluster from a backup: `lifeboat recover run`",
                 "recover it from a surviving member's data" => FromMember,
             ),
+            Self::NoPeers => advise!("recover a cluster of one member with `lifeboat recover run`"),
+            Self::SeveralClusters { .. } => advise!("name a member of the cluster to join"),
+            Self::Behind { .. } => advise!(
+                "to keep that data, stop etcd on all hosts, and run `lifeboat recover run`",
+                "join the other members anyway" => EvenThoughHealthy,
+            ),
             Self::Denied { .. } => advise!(DENIED),
             Self::Healthy { .. } => advise!(
                 "keep the member, which needs no replacement",
@@ -221,7 +242,9 @@ impl Explain for ReplaceError {
                 )
             }
             Self::Learner { .. } => {
-                advise!("run `etcdctl member promote ID` or `etcdctl member remove ID`")
+                advise!(
+                    "wait if that member is being replaced, or run `etcdctl member promote ID` or `etcdctl member remove ID`"
+                )
             }
             Self::Alarms { .. } => advise!(
                 "resolve the alarms first; for NOSPACE, compact, run `etcdctl defrag`, then `etcdctl alarm disarm`"
@@ -291,6 +314,7 @@ impl MemberReplacement {
         Ok(Self {
             lost_too: lost_too.collect(),
             corrupt,
+            peers: BTreeMap::new(),
             member: host.label.clone(),
             old,
             old_urls: old.and_then(|old| known.client_urls.get(&old).cloned()).unwrap_or_default(),

@@ -66,6 +66,7 @@ pub struct VerifiedCluster {
 }
 
 /// A run that is being carried out.
+#[derive(Clone, Copy)]
 pub struct RecoveryRun<'a> {
     /// What the run will do.
     pub plan: &'a RecoveryPlan,

@@ -10,22 +10,23 @@ use std::fmt::Write as _;
 use step_list::StepList;
 use units::ago;
 
+mod brief;
 mod ended;
 mod replace;
 mod script;
 mod step_list;
 
+pub use brief::render_brief;
 pub use ended::{describe_rollback, list_old_data, warn_not_serving};
 pub use replace::describe_membership;
 pub use script::render_shell_script;
-pub use step_list::PlanDetail;
 
 /// Writes the plan as a numbered runbook.
-pub fn render_runbook(plan: &RecoveryPlan, now: Timestamp, detail: PlanDetail) -> String {
+pub fn render_runbook(plan: &RecoveryPlan, now: Timestamp) -> String {
     if let Some(replace) = &plan.replace {
-        return replace::render_replacement_runbook(plan, replace, detail);
+        return replace::render_replacement_runbook(plan, replace);
     }
-    let mut list = StepList::new(plan, detail);
+    let mut list = StepList::new(plan);
     list.add_section("Before anything is stopped");
     list.add_host_check(&format!(
         "Check every host: {}, disk space, etcd version, clock, certificates",
@@ -76,8 +77,10 @@ pub fn render_summary(plan: &RecoveryPlan, now: Timestamp) -> String {
     if let Some(replace) = &plan.replace {
         return replace::render_replacement_summary(plan, replace);
     }
+    let files = describe_setups(plan, true).into_iter();
+    let files: String = files.map(|(key, text)| format!("  {key:<9} {text}\n")).collect();
     if plan.files_only {
-        let (cluster, files) = (&plan.spec.cluster, describe_setups(&plan.setups, false));
+        let cluster = &plan.spec.cluster;
         return format!("Files of cluster {cluster} for this host, run {}\n\n{files}", plan.run);
     }
     let backup = &plan.backup;
@@ -167,7 +170,7 @@ pub fn render_summary(plan: &RecoveryPlan, now: Timestamp) -> String {
         };
         line(&host.label, what);
     }
-    text += &describe_setups(&plan.setups, true);
+    text += &files;
     text += &render_comparison(plan, now);
     text
 }
@@ -254,7 +257,7 @@ mod tests {
 
     #[test]
     fn the_runbook_says_what_is_lost_and_shows_every_command() {
-        let text = render_runbook(&example_plan(), now(), PlanDetail::Commands);
+        let text = render_runbook(&example_plan(), now());
         for part in [
             "from      00000000000000000100-20261122T150000Z in s3://backups/etcd",
             "started   2026-11-22T15:00:00Z, 60m ago",
@@ -273,30 +276,10 @@ mod tests {
     }
 
     #[test]
-    fn the_short_runbook_has_every_step_and_all_that_is_confirmed() {
-        let plan = example_plan();
-        let text = render_runbook(&plan, now(), PlanDetail::Steps);
-        assert!(text.starts_with(&render_summary(&plan, now())), "{text}");
-        for part in [
-            "Downtime starts here\n  5. Stop the etcd clients [m1, m2: kube-apiserver]\n",
-            "  6. Stop etcd [m1, m2, m3]\n",
-            "lifeboat recover rollback 20261122t160000-12ab\n",
-            "--verbose",
-        ] {
-            assert!(text.contains(part), "{part}\nnot in\n{text}");
-        }
-        let full = render_runbook(&plan, now(), PlanDetail::Commands);
-        for heading in full.lines().filter(|line| line.starts_with(|c: char| c.is_ascii_digit())) {
-            assert!(text.contains(heading), "{heading}\nnot in\n{text}");
-        }
-        assert!(text.lines().count() <= 40 && !text.contains("systemctl"), "{text}");
-    }
-
-    #[test]
     fn the_runbook_says_as_whom_commands_run() {
         let mut plan = example_plan();
         let first = |plan: &RecoveryPlan| {
-            let text = render_runbook(plan, now(), PlanDetail::Commands);
+            let text = render_runbook(plan, now());
             text.lines().find(|line| line.starts_with("1. ")).unwrap().to_owned()
         };
         assert!(first(&plan).contains(": commands as root, disk space"), "{}", first(&plan));

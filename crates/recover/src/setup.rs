@@ -3,8 +3,9 @@
 //! A run without a cluster file derives these from the repository and the hosts. The plan has only
 //! paths. Contents and credentials are [`StepInputs`], which each process loads again.
 
-use crate::plan::RecoveryPlan;
+use crate::{plan::RecoveryPlan, text::merge_hosts};
 use hosts::{
+    discover::StartRisks,
     facts::HostFacts,
     platform::{Installation, Platform},
     service::unit_name,
@@ -71,6 +72,9 @@ pub struct HostSetup {
     pub(crate) issued: Vec<certificates::Issue>,
     /// Certificates that stay, because the backup's are not valid.
     pub(crate) own_certificates: Vec<PathBuf>,
+    /// Those of the settings that the run installs.
+    #[serde(skip)]
+    pub(crate) start_risks: Option<StartRisks>,
     pub(crate) platform: Option<Installation>,
     pub(crate) backups: Option<BackupService>,
 }
@@ -162,6 +166,27 @@ impl HostSetup {
         }
     }
 
+    /// Counts the files, and names the replaced ones that matter most.
+    fn count_files(&self) -> Option<String> {
+        let with = |change| self.files.iter().filter(move |(_, it)| **it == change);
+        let replaced = Vec::from_iter(with(FileChange::Replace).map(|(path, _)| path));
+        let is_ca = |path: &&&PathBuf| path.file_stem().is_some_and(|it| it == "ca");
+        let counts = [
+            (with(FileChange::Add).count(), "added".to_owned()),
+            (self.issued.len(), "issued by kubeadm".to_owned()),
+            (
+                replaced.len(),
+                match (replaced.iter().find(is_ca), replaced.first()) {
+                    (Some(_), _) => "replaced, including the cluster's CA".to_owned(),
+                    (_, Some(path)) => format!("replaced, including {}", path.display()),
+                    (_, None) => String::new(),
+                },
+            ),
+        ];
+        let counts = counts.iter().filter(|it| it.0 > 0).map(|(count, it)| format!("{count} {it}"));
+        Some(Vec::from_iter(counts).join(", ")).filter(|it| !it.is_empty())
+    }
+
     fn describe_files(&self) -> Vec<String> {
         let Some(backup) = self.files_from else {
             return vec!["keeps its own files; none are installed".to_owned()];
@@ -240,31 +265,45 @@ fn find_platform(setups: &BTreeMap<String, HostSetup>) -> Option<Platform> {
     setups.values().find_map(|setup| Some(setup.platform.as_ref()?.platform))
 }
 
-/// Describes the hosts' files, backups and distribution, as lines of a plan's summary.
-pub fn describe_setups(setups: &BTreeMap<String, HostSetup>, with_backups: bool) -> String {
+/// Describes the hosts' files, backups and distribution, as the labelled lines of a plan.
+pub(crate) fn describe_setups(
+    plan: &RecoveryPlan,
+    is_verbose: bool,
+) -> Vec<(&'static str, String)> {
     let mut lines = Vec::new();
-    for (label, setup) in setups {
-        lines.extend(
-            setup.replaces.iter().map(|it| ("new host", format!("{label}: {}", it.describe()))),
-        );
-        lines.extend(setup.describe_files().iter().map(|it| ("files", format!("{label}: {it}"))));
-    }
-    for (label, setup) in setups {
-        let Some(service) = setup.backups.as_ref().filter(|_| with_backups) else { continue };
-        let key = if service.needs_key { " and private key" } else { "" };
-        let text = match &service.withheld {
-            Some(reason) => format!("it will take no backups, because {reason}"),
-            None if !service.needs_init => continue,
-            None => format!("set up again, with this command's store credentials{key}"),
-        };
-        lines.push(("backups", format!("{label}: {text}")));
-    }
-    lines.extend(list_manual_steps(setups).into_iter().map(|step| ("you must", step)));
-    lines.extend(find_platform(setups).filter(|it| it.is_rancher()).map(|platform| {
+    let mut add = |key, describe: &dyn Fn(&HostSetup) -> Vec<String>| {
+        let texts = plan.setups.iter().flat_map(|(label, setup)| {
+            describe(setup).into_iter().map(move |text| format!("{label}: {text}"))
+        });
+        lines.extend(merge_hosts(&plan.spec, texts).into_iter().map(|text| (key, text)));
+    };
+    add("new host", &|setup| setup.replaces.iter().map(|it| it.describe()).collect());
+    add("files", &|setup| match is_verbose {
+        true => setup.describe_files(),
+        false => Vec::from_iter(setup.count_files()),
+    });
+    add("backups", &|setup| {
+        setup
+            .backups
+            .iter()
+            .filter(|_| !plan.files_only)
+            .filter_map(BackupService::describe)
+            .collect()
+    });
+    lines.extend(plan.platform().filter(|it| it.is_rancher()).map(|platform| {
         ("tested", format!("only against a stand-in, not against {} itself", platform.name()))
     }));
-    let format = |(key, text): (&str, String)| {
-        format!("  {key:<9} {}\n", text.replace(char::is_control, " "))
-    };
-    lines.into_iter().map(format).collect()
+    lines.extend(list_manual_steps(&plan.setups).into_iter().map(|step| ("you must", step)));
+    lines.into_iter().map(|(key, text)| (key, text.replace(char::is_control, " "))).collect()
+}
+
+impl BackupService {
+    fn describe(&self) -> Option<String> {
+        let key = if self.needs_key { " and private key" } else { "" };
+        match &self.withheld {
+            Some(reason) => Some(format!("it will take no backups, because {reason}")),
+            None => (self.needs_init)
+                .then(|| format!("set up again, with this command's store credentials{key}")),
+        }
+    }
 }

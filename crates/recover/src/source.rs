@@ -177,6 +177,7 @@ mod tests {
         let plan = example_plan();
         let mut survey = ClusterSurvey {
             run: plan.run.clone(),
+            taken: plan.made,
             facts: plan.facts.clone(),
             answers: Vec::new(),
             surviving_data: vec![

@@ -133,24 +133,22 @@ pub fn list_steps(plan: &RecoveryPlan) -> Vec<RunStep> {
             SEND,
             "Stage the new data next to the old data",
             if plan.pull.is_some() { StepKind::Script } else { StepKind::Send },
-            members().filter(|builder| !builder.joins() && !plan.files_only).map(|builder| {
-                match &plan.pull {
-                    Some(pull) => builder.fetch_and_restore(pull),
-                    None => builder.finish_sent_data(),
-                }
+            members().filter(|builder| !builder.joins()).map(|builder| match &plan.pull {
+                Some(pull) => builder.fetch_and_restore(pull),
+                None => builder.finish_sent_data(),
             }),
         ),
         where_needed(STAGE_FILES, "Stage the hosts' files", &|it| it.stage_files()),
-        where_needed("pause-backups", "Pause the backups", &|it| {
-            it.pause_backups().filter(|_| !plan.files_only)
-        }),
+        where_needed("pause-backups", "Pause the backups", &|it| it.pause_backups()),
         where_needed("stop-clients", "Stop the etcd clients", &|it| {
             it.clients_to_stop().next().map(|_| it.stop_clients())
         }),
         script_step("stop-etcd", "Stop etcd", builders.iter().map(StepBuilder::stop_etcd)),
-        where_needed("set-aside", "Move the old data aside", &|it| {
-            (!plan.files_only).then(|| it.set_aside())
-        }),
+        script_step(
+            "set-aside",
+            "Move the old data aside",
+            builders.iter().map(StepBuilder::set_aside),
+        ),
         where_needed("install-files", "Install the hosts' files", &|it| it.install_files()),
     ]);
     let verify = new_step(
@@ -161,6 +159,7 @@ pub fn list_steps(plan: &RecoveryPlan) -> Vec<RunStep> {
     );
     let resume = where_needed(RESUME_BACKUPS, "Resume the backups", &|it| it.resume_backups());
     if plan.files_only {
+        steps.retain(|step| ![SEND, "pause-backups", "set-aside"].contains(&&*step.id));
         steps.push(where_needed("release", "Keep the kubelet stopped", &|it| {
             it.release_manifests()
         }));

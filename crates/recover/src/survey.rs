@@ -2,10 +2,8 @@
 
 use crate::{
     agent::{AgentAnswer, AgentQuestion},
-    claim::RunHolder,
     journal::{RunState, RunStore},
     plan::{AgentProgram, ChosenBackup, RecoveryPlan, RevisionBump},
-    replace::warn_too_many_learners,
     rescue::{SurvivingData, find_surviving_data},
     run::{Fleet, RecoveryRun, RunError},
 };
@@ -24,7 +22,10 @@ const ELECTION_RETRIES: u32 = 3;
 const ELECTION_WAIT: Duration = Duration::from_secs(3);
 
 /// What was found out about a cluster before a run is planned.
+#[derive(Clone, Default)]
 pub struct ClusterSurvey {
+    /// When the hosts were inspected.
+    pub taken: Timestamp,
     /// The id of the run that can be planned.
     pub run: String,
     /// What was found on each host, by the host's label.
@@ -36,17 +37,21 @@ pub struct ClusterSurvey {
 }
 
 impl ClusterSurvey {
-    /// Inspects all hosts. With `ask_members`, the members are asked too.
-    pub async fn take(
-        spec: &ClusterSpec,
+    /// Inspects all hosts.
+    pub(crate) async fn take(fleet: &Fleet) -> Result<Self, RunError> {
+        let taken = Timestamp::now();
+        let run = RecoveryPlan::new_run_id(taken);
+        Ok(Self { facts: fleet.inspect_hosts(&run).await?, run, taken, ..Self::default() })
+    }
+
+    /// Adds the members' answers.
+    pub(crate) async fn ask_members(
+        &mut self,
         fleet: &Fleet,
         agent: &AgentProgram,
-        ask_members: bool,
-    ) -> Result<Self, RunError> {
-        let run = RecoveryPlan::new_run_id(Timestamp::now());
-        let mut facts = fleet.inspect_hosts(&run).await?;
-        let answers =
-            if ask_members { fleet.survey_members(agent, &facts).await? } else { Vec::new() };
+    ) -> Result<(), RunError> {
+        let Self { facts, answers, .. } = self;
+        *answers = fleet.survey_members(agent, facts).await?;
         for (label, answer) in answers.iter().filter(|(_, answer)| !answer.version.is_empty()) {
             let Some(facts) = facts.get_mut(label) else { continue };
             // For an etcd that a command starts, only its own answer tells the version.
@@ -54,12 +59,7 @@ impl ClusterSurvey {
             let own = answer.members.iter().find(|(id, ..)| *id == answer.member_id);
             facts.etcd_name = own.map(|(_, name, _)| name.clone()).filter(|name| !name.is_empty());
         }
-        if let Some(warning) = warn_too_many_learners(&facts, &answers) {
-            fleet.report_remark(format!("warning: {warning}"));
-        }
-        let mut survey = Self { run, facts, answers, surviving_data: Vec::new() };
-        survey.update_surviving_data(spec);
-        Ok(survey)
+        Ok(())
     }
 
     /// Compares the cluster with the backup. One that serves may have begun anew in an empty directory, and is not worth saving then.
@@ -148,8 +148,9 @@ impl ClusterSurvey {
         RecoveryPlan {
             token: format!("lifeboat-{}", self.run),
             run: self.run,
-            made: Timestamp::now(),
-            by: Some(RunHolder::this_process()),
+            made: self.taken,
+            by: None,
+            absent_hosts: Vec::new(),
             begun_by: None,
             left: None,
             backup: ChosenBackup::default(),
@@ -178,7 +179,7 @@ impl Fleet {
         agent: &AgentProgram,
         facts: &BTreeMap<String, HostFacts>,
     ) -> Result<Vec<(String, AgentAnswer)>, RunError> {
-        self.push_agent(agent).await?;
+        self.push_agent_once(agent).await?;
         let question = |host: &ResolvedHost| {
             let (data_dir, wal_dir) = (Some(host.data_dir.clone()), host.wal_dir.clone());
             let running_data_dir = facts.get(&host.label).and_then(|it| it.data_elsewhere.clone());
@@ -278,7 +279,7 @@ mod tests {
                 run: "r1".to_owned(),
                 facts: BTreeMap::new(),
                 answers: vec![("m1".to_owned(), answer)],
-                surviving_data: Vec::new(),
+                ..ClusterSurvey::default()
             };
             let bump =
                 survey.revision_bump(5, &ChosenBackup { highest, ..ChosenBackup::default() });
@@ -295,8 +296,7 @@ mod tests {
                 facts.service_running = number < running;
                 facts.data = Some(EtcdDirectory { filled: true, ..EtcdDirectory::default() });
             }
-            let mut survey =
-                ClusterSurvey { run: "r1".to_owned(), facts, answers, surviving_data: Vec::new() };
+            let mut survey = ClusterSurvey { facts, answers, ..ClusterSurvey::default() };
             survey.update_surviving_data(&plan.spec);
             survey.surviving_data.len()
         };

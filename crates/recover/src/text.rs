@@ -5,6 +5,24 @@ pub(crate) fn indent_lines(texts: &[String]) -> String {
     texts.iter().map(|text| format!("\n  {text}")).collect()
 }
 
+/// Joins the lines `HOST: TEXT` that have the same text.
+pub(crate) fn merge_hosts(
+    spec: &hosts::spec::ClusterSpec,
+    lines: impl IntoIterator<Item = String>,
+) -> Vec<String> {
+    let (hosts, mut merged) = (spec.resolve_hosts(), Vec::<(String, String)>::new());
+    for line in lines {
+        let is_host = |name: &&str| hosts.iter().any(|it| it.label == *name || it.host == *name);
+        let name = line.split(": ").next().filter(is_host).unwrap_or_default();
+        let text = &line[name.len()..];
+        match merged.iter_mut().find(|(_, known)| !name.is_empty() && known == text) {
+            Some((names, _)) => names.extend([", ", name]),
+            None => merged.push((name.to_owned(), text.to_owned())),
+        }
+    }
+    merged.into_iter().map(|(names, text)| names + &text).collect()
+}
+
 /// Writes a number of revisions with the right plural.
 pub(crate) fn count_revisions(count: u64) -> String {
     if count == 1 { "1 revision".to_owned() } else { format!("{count} revisions") }

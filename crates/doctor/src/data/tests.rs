@@ -60,8 +60,7 @@ fn emptied_members_are_replaced_unless_they_are_the_majority() {
 #[test]
 fn a_directory_without_usable_data_is_never_healthy() {
     let first_start = Outline { has_database: true, is_empty: true, ..Outline::default() };
-    let replace =
-        "lifeboat recover replace cluster.yaml m1 --cluster etcd --discover HOST,HOST,HOST";
+    let replace = "lifeboat recover replace";
     let restore = "lifeboat recover run --backup REPOSITORY_OR_FILE";
     for (contents, findings, commands) in [
         (Contents::Nothing, "not_data_directory m1", &[][..]),

@@ -88,6 +88,8 @@ pub struct HostEtcd {
     pub service: Option<Service>,
     /// A unit that also starts it, although it has a static pod, or the reverse.
     pub rival: Option<Service>,
+    /// The program that its unit starts, unless that is in a container.
+    pub program: Option<PathBuf>,
     /// All its settings.
     pub config: EtcdConfig,
     /// Its data directory; none if the host has it in no directory.

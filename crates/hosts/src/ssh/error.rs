@@ -159,7 +159,7 @@ impl Explain for HostError {
                 advise!("free up disk space", "use another directory" => StateDir)
             }
             Self::Read { .. } => advise!("check the disk and the file's permissions"),
-            Self::AgentAnswer { .. } => advise!("check that the host's shell startup files print nothing"),
+            Self::AgentAnswer { .. } => advise!("check that the SSH user has a normal shell, and no forced command"),
         }
     }
 }

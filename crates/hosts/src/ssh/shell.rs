@@ -33,8 +33,7 @@ pub(super) struct Shell {
     stderr: OwnedFd,
     /// A random line that separates the outputs of scripts.
     separator: String,
-    /// What the login shell has printed. It would corrupt a fetched file, so it precedes every
-    /// answer, and a run fails on it before anything is stopped.
+    /// What the login shell has printed before the first script.
     greeting: Option<String>,
     /// What ssh and the shell have printed on stderr.
     errors: Vec<u8>,
@@ -110,9 +109,9 @@ impl Shell {
         };
         let receive = async {
             let (before, has_begun) = read_until(&mut stdout, separator, on_wait).await?;
-            let greeting = greeting.get_or_insert(before);
+            greeting.get_or_insert(before);
             let (answer, has_ended) = read_until(&mut stdout, separator, on_wait).await?;
-            io::Result::Ok((has_begun && has_ended).then(|| format!("{greeting}{answer}")))
+            io::Result::Ok((has_begun && has_ended).then_some(answer))
         };
         let answer = tokio::select! {
             answer = receive => answer?,
@@ -136,7 +135,7 @@ impl Drop for Shell {
 
 /// Reads the output up to `separator`, and returns whether that came. Lines that say what a script
 /// waits for are reported at once instead.
-async fn read_until(
+pub(super) async fn read_until(
     printed: &mut (impl AsyncBufRead + Unpin),
     separator: &str,
     on_wait: &(dyn Fn(&str) + Send + Sync),

@@ -209,7 +209,7 @@ struct Session {
 impl Session {
     fn open(remote: &RemoteHost, script: &str) -> Result<Self, HostError> {
         let line = remote.root_command_line(script);
-        let mut ssh = remote.spawn_ssh(&line, Stdio::piped(), Stdio::piped())?;
+        let mut ssh = remote.spawn_ssh(&line, Stdio::piped())?;
         let output = BufReader::new(ssh.stdout.take().expect("it is piped"));
         Ok(Self { remote: remote.clone(), input: ssh.stdin.take(), ssh, output })
     }

@@ -24,13 +24,21 @@ impl AgentArgs {
             )
         })?;
         let answer = block_on(async {
-            let Some(question) = &question.kubernetes else { return Ok(question.answer().await) };
+            let Some(question) = &question.kubernetes else {
+                return Ok(ask_member(&question).await);
+            };
             let report = ask_api_server(question).await;
             let error = report.as_ref().err().cloned();
             Ok(AgentAnswer { kubernetes: report.ok(), error, ..AgentAnswer::default() })
         })?;
         output::print_result(&output::to_json_line(&answer))
     }
+}
+
+async fn ask_member(question: &AgentQuestion) -> AgentAnswer {
+    let answer = question.answer().await;
+    let exit = question.exit.as_ref().filter(|_| answer.version.is_empty());
+    AgentAnswer { exit: exit.and_then(|it| doctor::find_exit(&it.service, it.since()?)), ..answer }
 }
 
 #[cfg(feature = "operator")]

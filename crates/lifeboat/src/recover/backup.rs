@@ -1,22 +1,20 @@
 //! Which backup a cluster is brought back from, and how it is read.
 
 use super::{
-    left_out::LeftOutArgs,
     next_commands::NextCommands,
     point::{HeldPoint, hold_against_pruning, resolve_point},
-    rescue::{RescueArgs, explain_member_data, offer_member_data},
+    rescue::{RescueArgs, offer_member_data},
 };
 use crate::{
     backups::{IdentityArgs, RepositoryArgs, Show, join_names, load_settings, place, setting},
     commands::findings::print_finding,
-    context::{CommandContext, block_on},
+    context::block_on,
     default_config,
     encryption_at_rest::EncryptionArgs,
     interrupt::{Interrupt, block_on_unless},
     member_data::{FileBackup, RepositoryBackups},
     report::{Exit, Failure},
     source_args::{OpenedSource, PointArg, describe_keys, print_notices},
-    undone::UndoneLookup,
 };
 use ::backup::{
     fetch::{FetchError, From as FetchFrom},
@@ -27,11 +25,10 @@ use data_dir::BackupSupply;
 use futures::FutureExt;
 use history::{HistoryAccess, RestorePoint};
 use hosts::{discover::KnownMembers, spec::ClusterSpec};
-use inspect::{Undone, UndoneSearch};
 use prefetch::Prefetch;
 use recover::{
-    AgentProgram, BackupLocation, ChosenBackup, ChosenSource, ClusterSurvey, HostSetup, Journal,
-    LaterObjects, PullSettings, RecoveryPlan, RescueSource, select_cluster, select_point,
+    BackupLocation, ChosenBackup, Goal, HostSetup, Journal, PlanRequest, PullSettings,
+    RecoveryPlan, RescueSource, select_cluster, select_point,
 };
 use repository::{ClusterName, Repository, RepositoryError};
 use snapshot::DigestRule;
@@ -103,8 +100,9 @@ pub(super) struct BackupArgs {
     #[arg(long)]
     no_backups: bool,
 
-    #[command(flatten)]
-    pub(super) left_out: LeftOutArgs,
+    /// Former members' addresses that another cluster now uses
+    #[arg(long, value_name = "HOST,…", value_delimiter = ',')]
+    pub(super) unrelated_hosts: Vec<String>,
 
     #[command(flatten)]
     encryption: EncryptionArgs,
@@ -113,7 +111,7 @@ pub(super) struct BackupArgs {
     identities: IdentityArgs,
 
     #[command(flatten)]
-    repository: RepositoryArgs,
+    pub(super) repository: RepositoryArgs,
 
     #[command(flatten)]
     pub(super) rescue: RescueArgs,
@@ -167,7 +165,7 @@ impl BackupSource {
         Ok(self)
     }
 
-    /// Counts the keys of a point in history. This reads the history, unless it has been fetched.
+    /// Finds the point's key count and etcd version. This reads any history that was not fetched.
     pub(super) fn count_keys(&mut self, interrupt: Option<&Interrupt>) -> Result<(), Failure> {
         let ResolvedPoint::Repository(point) = &mut self.point else { return Ok(()) };
         if let Some(counted) = self.fetched.as_ref().and_then(CheckedPoint::in_repository) {
@@ -175,6 +173,8 @@ impl BackupSource {
         } else if point.chosen.replays_changes() {
             block_on_unless(interrupt, point.count_keys().map(Ok))?;
         }
+        self.chosen.keys = describe_keys(point);
+        self.chosen.version.clone_from(&point.etcd_version);
         Ok(())
     }
 
@@ -281,61 +281,6 @@ impl BackupArgs {
             }
             (Err(failure), false) => Err(offer_member_data(failure)),
         }
-    }
-
-    /// Adds the key count and the etcd version to a plan that restores a repository's point. With
-    /// a `folder`, a point in history is replayed there and kept for the run, so it is read once.
-    pub(super) fn add_keys(
-        &self,
-        plan: &mut RecoveryPlan,
-        source: Option<&mut BackupSource>,
-        folder: Option<&Path>,
-        interrupt: Option<&Interrupt>,
-    ) -> Result<(), Failure> {
-        let Some(source) = source else { return Ok(()) };
-        if let Some(folder) = folder.filter(|_| is_worth_fetching(plan))
-            && source.point.in_repository().is_some_and(|it| it.chosen.replays_changes())
-        {
-            source.fetched = Some(self.fetch_backup(source, folder, interrupt)?);
-        }
-        // A key loss also concerns a member's data, which is restored instead of the point.
-        source.count_keys(interrupt)?;
-        if let Some(point) = source.point.in_repository().filter(|_| plan.rescue.is_none()) {
-            plan.backup.keys = describe_keys(point);
-            plan.backup.version.clone_from(&point.etcd_version);
-        }
-        Ok(())
-    }
-
-    /// Adds what the recovery undoes to a plan that restores the backup.
-    pub(super) fn add_undone(
-        &self,
-        context: &CommandContext,
-        plan: &mut RecoveryPlan,
-        source: Option<&BackupSource>,
-        is_reviewed: bool,
-        interrupt: Option<&Interrupt>,
-    ) -> Result<(), Failure> {
-        let Some(source) = source.filter(|_| plan.rescue.is_none()) else { return Ok(()) };
-        let (search, cluster) = match (source.point.in_repository(), source.chosen.revision) {
-            (Some(point), _) => (UndoneSearch::of_point(point), Some(&point.access.cluster)),
-            (_, Some(revision)) => {
-                (UndoneSearch::new(revision, source.chosen.members.clone()), None)
-            }
-            (_, None) => return Ok(()),
-        };
-        let lookup = UndoneLookup::new(context, &self.repository, cluster, is_reviewed);
-        let summary = lookup.run(search, interrupt)?;
-        plan.kubernetes.later =
-            summary.undone.clone().map(|Undone { up_to, changes }| LaterObjects {
-                revision: up_to.revision,
-                nodes: changes.created.nodes,
-                volumes: changes.created.volumes,
-                deleted_volumes: changes.deleted.unwrap_or_default().volumes,
-            });
-        let lines = summary.to_lines().into_iter();
-        plan.backup.undone = lines.map(|(label, text)| (label.to_owned(), text)).collect();
-        Ok(())
     }
 
     /// Whether `--at` selects a point other than the latest.
@@ -533,47 +478,32 @@ impl BackupArgs {
         })
     }
 
-    /// Compares the cluster with the backup, and chooses what is restored.
-    pub(super) fn choose_source(
-        &self,
-        spec: &ClusterSpec,
-        survey: &mut ClusterSurvey,
-        source: Option<&BackupSource>,
-    ) -> Result<ChosenSource, Failure> {
-        let backup = source.map(|source| &source.chosen);
-        for line in survey.compare_with_backup(spec, backup) {
-            stderr_line!("{line}");
-        }
+    /// What the flags ask the planner for.
+    pub(super) fn to_plan_request(&self, spec: &ClusterSpec) -> Result<PlanRequest, Failure> {
         // A faulty file must be reported before etcd is stopped.
         self.encryption.load()?;
-        let Some(wanted) = &self.rescue.from_member else {
-            let backup = backup.expect("without a backup, the command has failed before");
-            return Ok(ChosenSource::from_backup(backup.clone()));
-        };
         let config = self.encryption.encryption_config.as_ref();
-        let asked = RescueSource {
-            db_only: self.rescue.db_only,
-            at: self.at.as_ref().map_or(Ok(None), |at| to_unnamed_point(&at.point))?,
-            salvage: self.rescue.salvage,
-            encryption_config: config.and_then(|path| std::path::absolute(path).ok()),
-            ..RescueSource::default()
+        let goal = match self.rescue.from_member.clone() {
+            None => Goal::Backup,
+            Some(member) => Goal::MemberData(
+                member,
+                RescueSource {
+                    db_only: self.rescue.db_only,
+                    at: self.at.as_ref().map_or(Ok(None), |at| to_unnamed_point(&at.point))?,
+                    salvage: self.rescue.salvage,
+                    encryption_config: config.and_then(|path| std::path::absolute(path).ok()),
+                    ..RescueSource::default()
+                },
+            ),
         };
-        ChosenSource::from_member(spec, survey, wanted, asked, backup.cloned())
-            .map_err(|error| explain_member_data(error, backup.is_some()))
-    }
-
-    /// Plans to restore what was chosen.
-    pub(super) fn plan_restore(
-        &self,
-        spec: ClusterSpec,
-        survey: ClusterSurvey,
-        chosen: ChosenSource,
-        agent: AgentProgram,
-    ) -> Result<RecoveryPlan, Failure> {
-        let margin = self.bump_margin()?;
-        let pull = self.pull_settings(&spec)?;
-        let request = Some(self.to_request(&spec));
-        Ok(RecoveryPlan { request, pull, ..chosen.into_plan(spec, survey, agent, margin) })
+        Ok(PlanRequest {
+            goal,
+            unrelated_hosts: self.unrelated_hosts.clone(),
+            margin: self.bump_margin()?,
+            pull: self.pull_settings(spec)?,
+            source: Some(self.to_request(spec)),
+            ..PlanRequest::default()
+        })
     }
 
     /// Refuses to continue a run with another backup, or other data, than it was begun with.
@@ -609,7 +539,7 @@ impl BackupArgs {
     /// Starts to download the backup to `folder`, unless a flag names another one. A point in
     /// history is fetched later: its replay prints notices, and sets a hold that it must remove.
     ///
-    /// So is any point but the latest, because [`add_undone`](Self::add_undone) then reads the
+    /// So is any point but the latest, because the search for undone changes then reads the
     /// store. Two runtimes would share its connections, and the first to end would cut them.
     pub(super) fn start_prefetch(&self, source: &mut BackupSource, folder: &Path) {
         if let Some(point) = source.point.in_repository()
@@ -646,15 +576,6 @@ impl BackupArgs {
         };
         Ok(block_on_unless(interrupt, loading)?.check(print_finding)?)
     }
-}
-
-/// Whether the plan restores the backup, and passes the preflight checks.
-pub(super) fn is_worth_fetching(plan: &RecoveryPlan) -> bool {
-    let findings = plan.run_preflight(std::env::consts::ARCH);
-    plan.rescue.is_none()
-        && !plan.files_only
-        && findings.problems.is_empty()
-        && findings.held.is_empty()
 }
 
 /// The variables that the plan names, with their values, for hosts that fetch the backup by themselves.

@@ -28,6 +28,10 @@ impl KnownDrills {
         async { Self(read.await.ok().and_then(Result::ok)) }
     }
 
+    pub(super) fn has_failed(&self) -> bool {
+        self.0.as_ref().and_then(|(facts, _)| facts.last_drill()).is_some_and(|last| !last.passed)
+    }
+
     pub(super) fn describe(&self, plan: &RecoveryPlan, now: Timestamp) -> String {
         let read =
             self.0.as_ref().filter(|(facts, _)| facts.last.is_some() || facts.error.is_none());

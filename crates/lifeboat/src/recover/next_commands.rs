@@ -1,16 +1,23 @@
 //! The commands that an operator can run next, ready to be copied: with the cluster's file and the folder of runs of this one.
 
-use super::{
-    args::{ClusterArgs, RunsArgs},
-    left_out::write_replace_command,
+use super::args::{ClusterArgs, ProgramArgs, RunsArgs};
+use crate::{
+    connection::ConnectionArgs,
+    inspect::command_line::repeat_flags,
+    report::{Failure, help},
 };
-use crate::report::{Failure, help};
-use hosts::{platform::replace_advice, quote};
+use hosts::{platform::replace_advice, quote, quote_path, spec::ClusterSpec};
 use recover::{
-    DiscoveredCluster, HeldHosts, MemberDataError, RecoveryPlan, ReplaceError, RunElsewhere,
-    RunError, RunState, ServingCluster,
+    DiscoveredCluster, HeldHosts, HostSetup, MemberDataError, RecoveryPlan, ReplaceError,
+    RunElsewhere, RunError, RunState, ServingCluster,
 };
-use std::sync::{Arc, OnceLock};
+use std::{
+    collections::BTreeMap,
+    path::Path,
+    sync::{Arc, OnceLock},
+};
+
+const REPLACE: &str = "lifeboat recover replace";
 
 /// Stands for the cluster's file in commands, if none was named.
 const ANY_FILE: &str = "CLUSTER.yaml";
@@ -43,7 +50,8 @@ impl NextCommands {
     }
 
     pub(super) fn rollback(&self, run: &str) -> String {
-        format!("lifeboat recover rollback {run}{}", self.state_dir)
+        let user = repeat_flags::<ConnectionArgs>(|flag| ["user", "password-file"].contains(&flag));
+        format!("lifeboat recover rollback {run}{}{user}", self.state_dir)
     }
 
     pub(super) fn commit(&self, run: &str) -> String {
@@ -71,8 +79,8 @@ impl NextCommands {
                 ),
             };
         }
-        let (file, member) = (self.spec_file(), quote(member));
-        format!("lifeboat recover replace {file} {member}{}", self.state_dir)
+        let operands = self.file.as_ref().map(|file| format!(" {file} {}", quote(member)));
+        format!("{REPLACE}{}{}", operands.unwrap_or_default(), self.state_dir)
     }
 
     pub(super) fn run(&self) -> String {
@@ -150,6 +158,16 @@ impl NextCommands {
     fn suggest_instead_of_replacing(&self, error: &ReplaceError) -> Option<String> {
         let usual = help(error);
         Some(match error {
+            ReplaceError::Denied { .. } if self.file.is_none() => {
+                "pass --user NAME, for an etcd user with the root role".to_owned()
+            }
+            ReplaceError::NoPeers | ReplaceError::NoQuorum { .. } if self.file.is_none() => {
+                format!(
+                    "recover the cluster first: {}\nhelp: if it serves at another address, pass \
+                 --endpoints URL",
+                    self.run()
+                )
+            }
             ReplaceError::OtherOutlier { outliers, .. } => {
                 let commands: Vec<_> = outliers.iter().map(|name| self.replace(name)).collect();
                 format!("{usual}: {}", commands.join("; "))
@@ -229,6 +247,42 @@ impl NextCommands {
         };
         format!("{}: locked by run {}: {what}", held.hosts.join(", "), held.claim)
     }
+}
+
+/// For a member on another host, the command generates a cluster file that has all `hosts`.
+pub(super) fn write_replace_command(
+    spec: &ClusterSpec,
+    setups: &BTreeMap<String, HostSetup>,
+    members: &[&str],
+    hosts: &str,
+) -> String {
+    let (cluster, ssh) = (&spec.cluster, &spec.ssh);
+    let mut files = (1..u16::MAX).map(|number| format!("{cluster}-{number}.yaml"));
+    let file = files.find(|file| !Path::new(file).exists()).unwrap_or_default();
+    let mut discover = format!(" --cluster {cluster} --discover {hosts}");
+    discover.extend(ssh.user.iter().map(|user| format!(" --ssh-user {}", quote(user))));
+    discover.extend(ssh.config.iter().map(|file| format!(" --ssh-config {}", quote_path(file))));
+    discover.extend(ssh.port.map(|port| format!(" --ssh-option Port={port}")));
+    discover.extend(ssh.options.iter().map(|option| format!(" --ssh-option {}", quote(option))));
+    let flags = repeat_flags::<RunsArgs>(|_| true) + &repeat_flags::<ProgramArgs>(|_| true);
+    let commands = members.iter().map(|member| {
+        match spec.resolve_hosts().iter().find(|host| host.label == *member) {
+            Some(host) if host.is_local() => {
+                return format!("{REPLACE} --cluster {cluster}{flags}");
+            }
+            None => return format!("{REPLACE} --cluster {cluster} # on {}", quote(member)),
+            Some(_) => {}
+        }
+        let (name, discover) = (quote(member), std::mem::take(&mut discover));
+        format!("{REPLACE} {file} {name}{discover}{flags}")
+    });
+    let is_new = |member: &&str| setups.get(*member).is_some_and(HostSetup::lacks_files);
+    let first = if members.iter().any(is_new) {
+        "on a new host, first run `sh recovery-sheet.txt files`; then: "
+    } else {
+        ""
+    };
+    first.to_owned() + &Vec::from_iter(commands).join(" && ")
 }
 
 #[cfg(test)]

@@ -37,20 +37,18 @@ fn print_line(event: &RunEvent, quarters: &Mutex<BTreeMap<String, u64>>) {
         (None, text) => text,
     };
     match event {
-        RunEvent::Begun { .. } => {}
+        RunEvent::Begun { .. } | RunEvent::Done { .. } => {}
         RunEvent::Sent { label, bytes, of } => {
             let quarter = bytes.saturating_mul(4) / of.max(&1);
             let mut quarters = quarters.lock().expect("no holder of the lock panics");
             let printed = quarters.entry(label.clone()).or_default();
-            // Small files arrive before there is anything to report.
-            if quarter > *printed && *of > 1 << 20 {
+            // Only a long transfer needs lines besides that of its step.
+            if quarter > *printed && *of > 256 << 20 {
                 *printed = quarter;
                 info_line!("{line}");
             }
         }
-        RunEvent::Step { .. } | RunEvent::CatchingUp { .. } | RunEvent::Done { .. } => {
-            info_line!("{line}");
-        }
+        RunEvent::Step { .. } | RunEvent::CatchingUp { .. } => info_line!("{line}"),
         _ => stderr_line!("{line}"),
     }
 }

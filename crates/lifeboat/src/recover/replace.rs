@@ -4,58 +4,65 @@ use super::{
     args::{ClusterArgs, PatienceArgs, ProgramArgs},
     confirm::{confirm_by_name, unless_interrupted},
     discover::DiscoverArgs,
+    local_member::LocalMember,
     next_commands::NextCommands,
-    plan::print_runbook,
-    preflight::check_plan,
     progress_view::show_progress,
+    result::print_replacement,
+    review::{Layout, make_plan},
     run::{explain_broken_run, explain_stop},
     unfinished::NextAttempt,
 };
-use crate::{context::CommandContext, interrupt::Interrupt, output, report::Failure};
-use jiff::Timestamp;
-use recover::{
-    AgentAnswer, MemberReplacement, RecoveryPlan, RecoveryRun, ReplaceRequest, list_old_data,
-    render_summary,
+use crate::{
+    backups::RepositoryArgs, context::CommandContext, interrupt::Interrupt, report::Failure,
 };
+use recover::{DiscoveredCluster, Goal, PlanFacts, PlanRequest, RecoveryPlan, RecoveryRun, Review};
 use std::time::Instant;
 
 /// Replace a failed or corrupt member of a cluster with quorum
 ///
-/// Removes the member, adds it as a learner and promotes it once it has caught up.
-/// No writes are lost, and its old data is kept. A new host needs etcd installed
-/// and configured, but not started. Rerun the command to resume. A rollback cannot
-/// undo the removal of the member.
+/// Run it on the member's host: it needs only etcd's API, and no SSH. It removes
+/// the member, and adds it again. No writes are lost, and its old data is kept.
+/// Rerun the command to resume. A rollback cannot undo the removal.
 ///
 /// Example:
-///   lifeboat recover replace prod.yaml m3 --dry-run
+///   lifeboat recover replace --dry-run
 #[derive(Debug, clap::Args)]
-#[command(verbatim_doc_comment, mut_arg("from_backup", |arg| arg.hide(true)))]
+#[command(verbatim_doc_comment, mut_args(|arg| match arg.get_id().as_str() {
+    "spec" => arg.required(false).requires("member").help("Cluster file, for a member on another host"),
+    "discover" | "from_endpoint" | "no_visit" => arg.requires("spec"),
+    "from_backup" | "replaces" => arg.requires("spec").hide(true),
+    "repo" => arg.hide(true),
+    _ => arg,
+}))]
 pub(crate) struct ReplaceArgs {
     #[command(flatten)]
     pub(super) cluster: ClusterArgs,
 
     /// Name of the member in the cluster file
     #[arg(value_name = "MEMBER")]
-    member: String,
+    member: Option<String>,
 
     /// Query the members and print the plan, without changing anything
     #[arg(long, short = 'n')]
     dry_run: bool,
 
-    /// With --dry-run, also print every command for every host
-    #[arg(long, short, requires = "dry_run")]
+    /// Print all details; with --dry-run, also every command
+    #[arg(long, short)]
     verbose: bool,
 
     /// Skip the confirmation prompt
     #[arg(long)]
     yes: bool,
 
-    /// Replace the member even if it is healthy
+    /// Replace the member even if it is healthy, or has more data than the others
     #[arg(long = "allow-healthy", alias = "even-though-healthy")]
     even_though_healthy: bool,
 
     #[command(flatten)]
     discover: DiscoverArgs,
+
+    #[command(flatten)]
+    repository: RepositoryArgs,
 
     #[command(flatten)]
     program: ProgramArgs,
@@ -71,55 +78,88 @@ impl ReplaceArgs {
         next: &NextCommands,
     ) -> Result<(), Failure> {
         let begun = Instant::now();
-        self.discover.make_spec_file(context, self.cluster.file(), None, false)?;
-        let spec = self.cluster.load_spec()?;
         let runs = self.cluster.runs.open_store()?;
+        let (spec, member, local) = match self.member.clone() {
+            Some(member) => {
+                self.discover.make_spec_file(context, self.cluster.file(), None, false)?;
+                (self.cluster.load_spec()?, member, None)
+            }
+            None => {
+                let local = LocalMember::find(context, &self.repository, &self.discover, &runs)?;
+                (local.spec.clone(), local.name.clone(), Some(local))
+            }
+        };
+        let found = DiscoveredCluster { spec: spec.clone(), ..DiscoveredCluster::default() };
+        if local.is_some() {
+            self.cluster.discovered.get_or_init(|| found.clone());
+        }
+        let login = local.as_ref().and_then(|local| local.login.clone());
         let lock = runs.lock_cluster(&spec.cluster)?;
         let Self { program, patience, .. } = &self;
-        self.cluster.outdated =
-            NextAttempt { runs: &runs, program, patience, backup: None, allows_healthy: false }
-                .find_outdated(&spec.cluster, next, |_| Some(spec.clone()))?;
+        self.cluster.outdated = NextAttempt {
+            runs: &runs,
+            program,
+            patience,
+            backup: None,
+            allows_healthy: false,
+            login: login.clone(),
+        }
+        .find_outdated(&spec.cluster, next, |_| Some(spec.clone()))?;
         let interrupt = Interrupt::watch()?;
         let unfinished = match self.cluster.outdated {
             Some(_) => None,
-            None => runs.find_resumable(&spec.cluster, Some(&self.member))?,
+            None => runs.find_resumable(&spec.cluster, Some(&member))?,
         };
-        let fleet = self.patience.connect(&spec)?;
-        let request = ReplaceRequest {
-            member: &self.member,
-            even_though_healthy: self.even_though_healthy,
-            dry_run: self.dry_run,
-            fleet: &fleet,
-            agent: &self.program.read_program()?,
+        let (mut fleet, agent) = (self.patience.connect(&spec)?, self.program.read_program()?);
+        fleet.login = login;
+        let request = PlanRequest {
+            goal: Goal::Replacement(member.clone()),
+            allows_healthy: self.even_though_healthy,
+            ..PlanRequest::default()
         };
         let (plan, journal) = if let Some(plan) = unfinished {
             let (mut plan, journal) =
                 unless_interrupted(&interrupt, runs.resume(plan, spec, &fleet))?;
-            plan.agent = request.agent.clone();
+            plan.agent = agent;
+            let planned = plan.replace.clone().expect("it is a replacement");
+            fleet.set_peers(&planned.peers);
             if !journal.has_changed_membership()? {
-                let current = unless_interrupted(&interrupt, request.review(&plan))
-                    .map_err(|failure| explain_stop(failure, next.after_stop(&plan)))?;
+                let run = RecoveryRun { plan: &plan, journal: &journal, fleet: &fleet };
+                let current =
+                    unless_interrupted(&interrupt, run.review_replacement(&planned, &request))
+                        .map_err(|failure| explain_stop(failure, next.after_stop(&plan)))?;
                 plan.replace = Some(current.clone());
-                stderr_text!("{}", render_summary(&plan, Timestamp::now()));
                 if !self.dry_run {
-                    confirm_by_name(&plan, "continue", self.yes, &interrupt)?;
+                    self.confirm(&plan, &Review::default(), &interrupt)?;
                     journal.store_replacement(current)?;
                 }
             }
             if self.dry_run {
-                return print_runbook(&plan, self.verbose);
+                return self.cluster.print_dry_run(
+                    &plan,
+                    &Review::default(),
+                    Layout::new(self.verbose),
+                );
             }
             (plan, journal)
         } else {
-            let mut plan = unless_interrupted(&interrupt, request.plan(spec, &runs))?;
-            plan.disregard_run(self.cluster.outdated.as_deref());
+            let (plan, review) = unless_interrupted(&interrupt, async {
+                let mut facts = PlanFacts::inspect(found, None, &fleet, agent).await?;
+                facts.outdated.clone_from(&self.cluster.outdated);
+                let hints = match local.filter(|_| spec.hosts.len() == 1) {
+                    Some(local) => Some(local.read_hints(context).await?),
+                    None => None,
+                };
+                facts.query_for_replacement(&member, hints.as_ref(), &mut fleet).await?;
+                if !self.dry_run {
+                    facts.prepare_for_run(&runs, &fleet).await?;
+                }
+                make_plan(&request, &facts)
+            })?;
             if self.dry_run {
-                print_runbook(&plan, self.verbose)?;
-                return check_plan(&plan, &self.cluster);
+                return self.cluster.print_dry_run(&plan, &review, Layout::new(self.verbose));
             }
-            stderr_text!("{}", render_summary(&plan, Timestamp::now()));
-            check_plan(&plan, &self.cluster)?;
-            confirm_by_name(&plan, "continue", self.yes, &interrupt)?;
+            self.confirm(&plan, &review, &interrupt)?;
             self.cluster.close_outdated(&runs, &fleet, &interrupt)?;
             let journal = runs.begin_run(&plan)?;
             (plan, journal)
@@ -130,40 +170,16 @@ impl ReplaceArgs {
         let replacement = plan.replace.as_ref().expect("this command plans replacements only");
         let answers = unless_interrupted(&interrupt, run.replace_member(replacement))
             .map_err(|failure| explain_broken_run(failure, &run, next))?;
-        print_report(&plan, replacement, &answers, next)?;
-        stderr_line!("replaced {} in {:.1} s", self.member, begun.elapsed().as_secs_f64());
-        Ok(())
+        print_replacement(&plan, replacement, &answers, begun.elapsed(), next)
     }
-}
 
-/// Prints the result.
-fn print_report(
-    plan: &RecoveryPlan,
-    replacement: &MemberReplacement,
-    answers: &[(String, AgentAnswer)],
-    next: &NextCommands,
-) -> Result<(), Failure> {
-    let (members, revision, hash) = (
-        answers.len(),
-        answers.iter().map(|(_, answer)| answer.revision).max().unwrap_or_default(),
-        answers.iter().find_map(|(_, answer)| answer.hash).unwrap_or_default(),
-    );
-    let mut text = format!(
-        "{}: {members} members healthy, no learners, revision {revision}, HashKV {hash} on all members\n",
-        plan.spec.cluster
-    );
-    text += &list_old_data(plan);
-    output::print_result(&text)?;
-    for name in replacement.lost_too.keys() {
-        stderr_line!("warning: {name} is also lost: `{}` replaces it", next.replace(name));
+    fn confirm(
+        &self,
+        plan: &RecoveryPlan,
+        review: &Review,
+        interrupt: &Interrupt,
+    ) -> Result<(), Failure> {
+        self.cluster.print_before_run(plan, review, self.verbose)?;
+        confirm_by_name(plan, "continue", self.yes, interrupt)
     }
-    if replacement.stays_learner_on_disk() {
-        stderr_line!("warning: {}", recover::LEARNER_ON_DISK);
-    }
-    stderr_line!(
-        "help: `{}` commits the run; `{}` removes the new member",
-        next.commit(&plan.run),
-        next.rollback(&plan.run)
-    );
-    Ok(())
 }

@@ -3,12 +3,15 @@
 use super::{
     args::PatienceArgs,
     confirm::{confirm_by_name, unless_interrupted},
+    local_member::to_login,
     next_commands::NextCommands,
     progress_view::show_progress,
     run::explain_stop,
     select_run::RunSelector,
 };
-use crate::{context::block_on, interrupt::Interrupt, output, report::Failure};
+use crate::{
+    context::CommandContext, context::block_on, interrupt::Interrupt, output, report::Failure,
+};
 use recover::{
     RecoveryPlan, RecoveryRun, RollbackStage, RunError, RunState, RunStore, describe_rollback,
     list_old_data, warn_not_serving,
@@ -53,11 +56,13 @@ pub(crate) struct CommitArgs {
 }
 
 impl RollbackArgs {
-    pub(super) fn run(self, next: &NextCommands) -> Result<(), Failure> {
+    pub(super) fn run(self, context: &CommandContext, next: &NextCommands) -> Result<(), Failure> {
         let (runs, plan, journal) = self.selector.find_run()?;
         let lock = runs.lock_cluster(&plan.spec.cluster)?;
         lock.name_run(&plan.run);
-        let fleet = self.patience.connect(&plan.spec)?;
+        let is_local = plan.replace.as_ref().is_some_and(|it| !it.peers.is_empty());
+        let options = is_local.then(|| context.connection.connect_options()).transpose()?;
+        let fleet = self.patience.connect_run(&plan, options.as_ref().and_then(to_login))?;
         let run = RecoveryRun { plan: &plan, journal: &journal, fleet: &fleet };
         let interrupt = Interrupt::watch()?;
         let stage = unless_interrupted(&interrupt, run.prepare_rollback());

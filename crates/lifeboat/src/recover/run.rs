@@ -6,33 +6,31 @@ use super::{
     confirm::{confirm_by_name, unless_interrupted},
     discover::DiscoverArgs,
     next_commands::NextCommands,
-    plan::{PlanArgs, print_runbook},
+    plan::{dry_run, print_with_next},
     platform::print_selected,
     point::HeldPoint,
-    preflight::check_plan,
     progress_view::show_progress,
+    proposal::{Proposal, Purpose},
     rescue::fetch_member_data,
+    result::print_recovery,
+    review::Layout,
     sheet::SheetArgs,
     target::Target,
     unfinished::NextAttempt,
-    workloads::{add_repeats, print_remaining_work},
 };
 use crate::{
     context::{CommandContext, block_on},
     encryption_at_rest::warn_of_key_dependencies,
     interrupt::Interrupt,
-    output,
     progress::ByteProgress,
     report::{Exit, Failure},
 };
 
 use history::HistoryAccess;
-use jiff::Timestamp;
 use recover::{
-    AgentAnswer, BuiltData, ChosenBackup, ClusterInUse, ClusterSurvey, DENIED, DiscoveredCluster,
-    DiscoveryError, Fleet, Journal, RecoveryPlan, RecoveryRun, RunError, RunStore, StepInputs,
-    VerifiedCluster, build_member_data, describe_built_data, describe_setups, list_old_data,
-    refuse_cluster_in_use, render_summary,
+    BuiltData, DiscoveredCluster, DiscoveryError, Fleet, Goal, Journal, PlanRequest, RecoveryPlan,
+    RecoveryRun, Refusal, Review, RunError, RunStore, StepInputs, VerifiedCluster,
+    build_member_data, describe_built_data,
 };
 use std::time::Instant;
 
@@ -60,8 +58,8 @@ pub(crate) struct RunArgs {
     #[arg(long, short = 'n')]
     dry_run: bool,
 
-    /// With --dry-run, also print every command for every host
-    #[arg(long, short, requires = "dry_run")]
+    /// Print all details; with --dry-run, also every command
+    #[arg(long, short)]
     verbose: bool,
 
     /// Skip the confirmation prompt
@@ -108,6 +106,10 @@ impl RunArgs {
             };
         }
         self.sheet.take_operand(&mut self.cluster, &mut self.discover)?;
+        if self.sheet.files_only && self.backup.rescue.is_requested() {
+            let message = "`files` cannot be used with --from-member";
+            return Err(Failure::new(Exit::Usage, message, "omit one of them"));
+        }
         if let Some(name) = self.discover.cluster.as_deref().filter(|_| self.sheet.sheet) {
             self.backup.name_cluster(Some(name))?;
         }
@@ -119,17 +121,15 @@ impl RunArgs {
         let resumable = self.find_resumable(&runs, &target, next)?;
         let Some(lock) = lock else {
             let Some(plan) = resumable else {
-                let suspends_jobs = self.suspend_jobs == Some(true);
-                let Self { cluster, discover, backup, program, patience, verbose, sheet, .. } =
-                    self;
-                return PlanArgs::for_dry_run(
-                    cluster, discover, backup, program, patience, verbose,
-                )
-                .print(context, target, sheet.files_only, suspends_jobs, next);
+                return self.print_plan(context, target);
             };
             self.backup.rescue.resolve_member(&plan.spec)?;
             self.backup.check_same_source(&plan, next)?;
-            return print_runbook(&plan, self.verbose);
+            return self.cluster.print_dry_run(
+                &plan,
+                &Review::default(),
+                Layout::new(self.verbose),
+            );
         };
         let interrupt = Interrupt::watch()?;
         let mut hold = None;
@@ -182,16 +182,36 @@ impl RunArgs {
         let run = RecoveryRun { plan: &plan, journal: &journal, fleet: &fleet };
         let executed = self.execute_run(context, &run, source, &interrupt);
         hold.iter_mut().for_each(|hold| hold.is_left_in_place = executed.is_err());
-        let built = executed.map_err(|failure| explain_broken_run(failure, &run, next))?;
-        if !plan.files_only {
-            stderr_line!(
-                "recovered {} in {:.1} s",
-                plan.spec.cluster,
-                begun.elapsed().as_secs_f64()
-            );
-            print_remaining_work(&run, &built, &interrupt);
+        let (built, verified) =
+            executed.map_err(|failure| explain_broken_run(failure, &run, next))?;
+        print_recovery(&run, &built, &verified, begun.elapsed(), next, &interrupt)
+    }
+
+    fn propose<'a>(
+        &'a self,
+        context: &'a CommandContext,
+        found: &DiscoveredCluster,
+        purpose: Purpose<'a>,
+        interrupt: &'a Interrupt,
+    ) -> Result<Proposal<'a>, Failure> {
+        let &Self { ref cluster, ref backup, ref program, verbose, .. } = self;
+        let mut request = backup.to_plan_request(&found.spec)?;
+        request.allows_healthy = self.even_though_healthy;
+        request.suspends_jobs = self.suspend_jobs == Some(true);
+        if self.sheet.files_only {
+            request.goal = Goal::Files;
         }
-        Ok(())
+        Ok(Proposal { context, cluster, backup, program, request, purpose, verbose, interrupt })
+    }
+
+    fn print_plan(mut self, context: &CommandContext, target: Target) -> Result<(), Failure> {
+        let (found, mut source) =
+            target.locate(context, &self.cluster, &self.discover, &mut self.backup)?;
+        let (fleet, interrupt) = (self.patience.connect(&found.spec)?, Interrupt::watch()?);
+        let purpose = dry_run(&self.cluster, &self.backup, false);
+        let proposal = self.propose(context, &found, purpose, &interrupt)?;
+        let (plan, review) = proposal.plan(found, source.as_mut(), &fleet)?;
+        print_with_next(&self.cluster, &plan, &review, Layout::new(self.verbose))
     }
 
     /// Finds the unfinished run, unless it is outdated.
@@ -203,8 +223,9 @@ impl RunArgs {
     ) -> Result<Option<RecoveryPlan>, Failure> {
         let Self { program, patience, backup, discover, .. } = &*self;
         let (backup, allows_healthy) = (Some(backup), self.even_though_healthy);
-        self.cluster.outdated = NextAttempt { runs, program, patience, backup, allows_healthy }
-            .find_outdated(&target.name, next, |plan| target.current_spec(plan, discover))?;
+        self.cluster.outdated =
+            NextAttempt { runs, program, patience, backup, allows_healthy, login: None }
+                .find_outdated(&target.name, next, |plan| target.current_spec(plan, discover))?;
         match self.cluster.outdated {
             Some(_) => Ok(None),
             None => Ok(runs.find_resumable(&target.name, None)?),
@@ -222,45 +243,18 @@ impl RunArgs {
         hold: &mut Option<HeldPoint>,
     ) -> Result<(RecoveryPlan, Journal, Option<BackupSource>), Failure> {
         let begun = Instant::now();
-        let (spec, files_only) = (found.spec.clone(), self.sheet.files_only);
         if let Some(source) = source.as_mut().filter(|_| !self.backup.rescue.is_requested()) {
             *hold = source.hold_against_pruning();
             // Before a confirmation, only what the plan needs is downloaded.
-            if self.yes && !files_only {
+            if self.yes && !self.sheet.files_only {
                 self.backup.start_prefetch(source, runs.folder());
             }
         }
-        let agent = self.program.read_program()?;
-        let mut survey =
-            unless_interrupted(interrupt, ClusterSurvey::take(&spec, fleet, &agent, true))?;
-        unless_interrupted(interrupt, survey.release_ended_runs(runs, &spec.cluster, fleet))?;
-        found.anticipate(&mut survey);
-        let chosen = self.backup.choose_source(&spec, &mut survey, source.as_ref())?;
-        if let Err(refused) = self.refuse_cluster_in_use(&survey.answers, &chosen.backup) {
-            // A key loss is reported before the user overrides the refusal.
-            source.iter_mut().try_for_each(|source| source.count_keys(Some(interrupt)))?;
-            // Files that differ may show that the serving cluster is a new one.
-            stderr_text!("{}", describe_setups(&found.setups, false));
-            return Err(refused);
-        }
-        let mut plan = self.backup.plan_restore(spec, survey, chosen, agent)?;
-        plan.disregard_run(self.cluster.outdated.as_deref());
-        (plan.setups, plan.files_only) = (found.setups, files_only);
-        plan.kubernetes.suspends_jobs = self.suspend_jobs == Some(true);
-        plan.by = Some(runs.current_holder()?);
-        self.backup.add_keys(&mut plan, source.as_mut(), Some(runs.folder()), Some(interrupt))?;
-        self.backup.add_undone(context, &mut plan, source.as_ref(), !self.yes, Some(interrupt))?;
-        add_repeats(&self.backup, &mut plan, source.as_mut(), runs.folder(), Some(interrupt))?;
-        stderr_text!("{}", render_summary(&plan, Timestamp::now()));
-        let may_split = self.backup.left_out.check(&plan, fleet, interrupt)?;
-        check_plan(&plan, &self.cluster)?;
+        let purpose = Purpose::Run { runs, is_confirmed: self.yes };
+        let proposal = self.propose(context, &found, purpose, interrupt)?;
+        let (plan, review) = proposal.plan(found, source.as_mut(), fleet)?;
         let surveyed_in = begun.elapsed();
-        confirm_by_name(
-            &plan,
-            "continue",
-            self.yes || self.sheet.is_unattended(&plan, may_split),
-            interrupt,
-        )?;
+        self.confirm(&plan, &review, interrupt)?;
         self.cluster.close_outdated(runs, fleet, interrupt)?;
         let journal = runs.begin_run(&plan)?;
         journal.record_preparation("survey", surveyed_in);
@@ -274,61 +268,38 @@ impl RunArgs {
         next: &NextCommands,
         interrupt: &Interrupt,
     ) -> Result<(), Failure> {
-        let may_split = self.backup.left_out.check_resumed(run, interrupt)?;
-        let Some(answers) = unless_interrupted(interrupt, run.survey_if_unchanged())? else {
-            return match may_split {
-                true => confirm_by_name(run.plan, "continue", self.yes, interrupt),
-                false => Ok(()),
-            };
+        let request = PlanRequest {
+            allows_healthy: self.even_though_healthy,
+            unrelated_hosts: self.backup.unrelated_hosts.clone(),
+            ..PlanRequest::default()
         };
-        if let Err(mut refused) = self.refuse_cluster_in_use(&answers, &run.plan.backup) {
-            if run.plan.rescue.is_some() {
-                let rollback = next.rollback(&run.plan.run);
-                refused.help = Some(format!(
-                    "recovery is no longer needed: roll the run back with `{rollback}`"
-                ));
-            }
-            return Err(refused);
-        }
-        stderr_text!("{}", render_summary(run.plan, Timestamp::now()));
-        confirm_by_name(
-            run.plan,
-            "continue",
-            self.yes || self.sheet.is_unattended(run.plan, may_split),
-            interrupt,
-        )
+        let Some(review) = unless_interrupted(interrupt, run.review_recovery(&request))? else {
+            return Ok(());
+        };
+        let rollback = next.rollback(&run.plan.run);
+        self.confirm(run.plan, &review, interrupt).map_err(|failure| {
+            let help = failure.help.map(|help| match review.refusals.first() {
+                Some(Refusal::Split { .. }) => {
+                    format!("first roll back this run: {rollback}\nhelp: {help}")
+                }
+                Some(_) if run.plan.rescue.is_some() => {
+                    format!("recovery is no longer needed: roll the run back with `{rollback}`")
+                }
+                _ => help,
+            });
+            Failure { help, ..failure }
+        })
     }
 
-    /// Refuses to stop a cluster that serves, unless a flag says otherwise.
-    fn refuse_cluster_in_use(
+    fn confirm(
         &self,
-        answers: &[(String, AgentAnswer)],
-        backup: &ChosenBackup,
+        plan: &RecoveryPlan,
+        review: &Review,
+        interrupt: &Interrupt,
     ) -> Result<(), Failure> {
-        let Err(error) = refuse_cluster_in_use(answers, backup) else { return Ok(()) };
-        if self.even_though_healthy || self.sheet.files_only {
-            return Ok(());
-        }
-        let next = NextCommands::for_cluster(&self.cluster);
-        let help = match &error {
-            ClusterInUse::Serving(cluster) => {
-                let cure = next.suggest_cure(cluster).map(|cure| format!("{cure}\nhelp: "));
-                let discard = "to discard all writes since the backup, pass --allow-healthy";
-                cure.unwrap_or_default() + discard
-            }
-            // By the next attempt, `latest` may be a backup of another cluster.
-            ClusterInUse::Doubtful { .. } => format!(
-                "this may be the backup's cluster, reinitialised, or a different cluster that is in \
-                 use; to replace it with the backup, pass --allow-healthy{}",
-                backup.to_fixed_point().map(|point| format!(" --at {point}")).unwrap_or_default()
-            ),
-            ClusterInUse::Unresponsive { .. } => format!(
-                "it may be serving clients; to replace it, stop it first{}",
-                if self.backup.rescue.is_requested() { "" } else { ", or pass --allow-healthy" }
-            ),
-            _ => format!("{DENIED}; to continue anyway, pass --allow-healthy"),
-        };
-        Err(Failure { exit: Exit::Refused, error: error.into(), help: Some(help) })
+        self.cluster.print_before_run(plan, review, self.verbose)?;
+        let is_confirmed = self.yes || self.sheet.is_unattended(plan, review.may_split);
+        confirm_by_name(plan, "continue", is_confirmed, interrupt)
     }
 
     /// Carries out all steps that are not done yet.
@@ -338,7 +309,7 @@ impl RunArgs {
         run: &RecoveryRun<'_>,
         source: Option<BackupSource>,
         interrupt: &Interrupt,
-    ) -> Result<BuiltData, Failure> {
+    ) -> Result<(BuiltData, VerifiedCluster), Failure> {
         let access = source.as_ref().and_then(BackupSource::repository_access).cloned();
         let mut built = match unless_interrupted(interrupt, run.prepare())? {
             Some(built) => built,
@@ -353,9 +324,7 @@ impl RunArgs {
             built = self.build_data(run, None, interrupt)?;
             executed = unless_interrupted(interrupt, run.execute(&built, &inputs));
         }
-        let verified = executed?;
-        print_report(run.plan, &built, &verified, &NextCommands::for_cluster(&self.cluster))?;
-        Ok(built)
+        Ok((built, executed?))
     }
 
     /// Reads the hosts' files and the credentials that the remaining steps need.
@@ -409,55 +378,6 @@ impl RunArgs {
         stderr_line!("{}", describe_built_data(&built));
         Ok(built)
     }
-}
-
-/// Prints the result.
-fn print_report(
-    plan: &RecoveryPlan,
-    built: &BuiltData,
-    verified: &VerifiedCluster,
-    next: &NextCommands,
-) -> Result<(), Failure> {
-    let (cluster, revision) = (&plan.spec.cluster, built.revision);
-    if plan.files_only {
-        let old = list_old_data(plan);
-        return output::print_result(&format!(
-            "{cluster}: the files are installed, and etcd cannot start until it is recovered\n{old}\
-             Run the sheet without `files`: it recovers the cluster, or prints the command that \
-             replaces this member.\n\
-             After a replacement, resume the backups: lifeboat init --identity key.txt\n"
-        ));
-    }
-    let members = match verified.answers.len() {
-        0 => "etcd responds".to_owned(),
-        1 => "1 member healthy".to_owned(),
-        several => format!("{several} members healthy"),
-    };
-    let source = if plan.rescue.is_some() { "the snapshot" } else { "the backup" };
-    let comparison = match verified.not_compared {
-        Some(cause) => format!("not compared with {source} because {cause}"),
-        None => format!("HashKV {} on all members, matching {source}", verified.hashes.hash_kv),
-    };
-    let mut text = format!("{cluster}: {members}, revision {revision}, {comparison}\n");
-    text += &list_old_data(plan);
-    if verified.is_protected == Some(true) {
-        text += &format!("Protected: {cluster}\n");
-    }
-    output::print_result(&text)?;
-    for warning in &verified.warnings {
-        stderr_line!("warning: {warning}");
-    }
-    if verified.is_protected.is_none() && !plan.setups.is_empty() {
-        stderr_line!(
-            "note: no host is set up to back up {cluster} automatically; see `lifeboat init --help`"
-        );
-    }
-    stderr_line!(
-        "help: `{}` restores the old data, until you run `{}`",
-        next.rollback(&plan.run),
-        next.commit(&plan.run)
-    );
-    Ok(())
 }
 
 /// Explains what to do after a signal, or if a host cannot be reached.

@@ -14,6 +14,7 @@ use crate::{
 use hosts::{
     quote,
     spec::{ClusterName, ClusterSpec, SshSettings},
+    ssh::is_this_machine,
 };
 use recover::{DiscoveredCluster, DiscoveryError, DiscoveryRequest, RecoveryPlan};
 use std::collections::BTreeSet;
@@ -74,11 +75,8 @@ impl Target {
         if let Err(DiscoveryError::Procedure(platform)) = &found {
             print_selected(context, *platform, discover, backup)?;
         }
-        let mut found = found.map_err(|error| self.explain(error, backup))?;
+        let mut found = found.map_err(|error| self.explain(error))?;
         backup.apply_no_backups(&mut found.setups);
-        for warning in &found.warnings {
-            stderr_line!("warning: {warning}");
-        }
         backup.rescue.resolve_member(&found.spec)?;
         if let Some(source) = &mut source {
             source.chosen.is_of_these_hosts = found.has_stored_backups();
@@ -145,22 +143,18 @@ impl Target {
         (named.is_empty() || named == hosts).then_some(spec)
     }
 
-    fn explain(&self, error: DiscoveryError, backup: &BackupArgs) -> Failure {
+    fn explain(&self, error: DiscoveryError) -> Failure {
         let more = match &error {
-            DiscoveryError::Unreachable { reachable, .. } if !reachable.is_empty() => {
-                let newer = match backup.rescue.is_requested() {
-                    true => "",
-                    false => {
-                        "; their data may be newer than the backup, and --from-member newest restores that"
-                    }
-                };
-                format!(
-                    "\nhelp: to recover only the hosts that responded, add --discover {}{newer}\n\
-                     help: for a new host in place of a lost one, also add --replaces MEMBER=HOST",
-                    quote(&reachable.join(","))
-                )
+            DiscoveryError::Unreachable { causes, reachable, members } => {
+                let mut more = "; --ssh-user USER selects the user".to_owned();
+                if causes.len() + reachable.len() > 1 {
+                    more += &suggest_without_ssh(reachable);
+                }
+                more + &match reachable.is_empty() {
+                    true => suggest_replacement(members, None),
+                    false => "\nhelp: for a new host in place of a lost one, also add --replaces MEMBER=HOST".to_owned(),
+                }
             }
-            DiscoveryError::Unreachable { members, .. } => suggest_replacement(members, None),
             DiscoveryError::OtherHost { host, members, .. } => {
                 suggest_replacement(members, Some(host))
             }
@@ -182,18 +176,43 @@ fn list_hosts(spec: &ClusterSpec) -> BTreeSet<String> {
     spec.hosts.iter().map(|it| it.host.clone()).collect()
 }
 
+/// Repeats this `recover run`, without the flags that select hosts.
+fn repeat_run() -> String {
+    let flags = [
+        repeat_flags::<BackupArgs>(|_| true),
+        repeat_flags::<DiscoverArgs>(|flag| flag == "cluster" || flag.starts_with("ssh-")),
+        repeat_flags::<RunsArgs>(|_| true),
+        repeat_flags::<ProgramArgs>(|_| true),
+        repeat_flags::<super::run::RunArgs>(|flag| {
+            ["dry-run", "suspend-jobs", "allow-healthy"].contains(&flag)
+        }),
+    ];
+    format!("lifeboat recover run{}", flags.concat())
+}
+
+/// The commands that need no access to the other hosts.
+fn suggest_without_ssh(reachable: &[String]) -> String {
+    let (place, hosts) = match reachable {
+        [one] if !is_this_machine(one) => ("the host that responded", quote(one)),
+        [] | [_] => ("on the host with the newest data", "localhost".to_owned()),
+        several => ("the hosts that responded", quote(&several.join(","))),
+    };
+    format!(
+        "\nhelp: if the cluster has quorum, run this on the broken member's host: `lifeboat recover \
+         replace`\nhelp: if not, first recover {place}, and then replace the others: `{} --discover \
+         {hosts}`",
+        repeat_run()
+    )
+}
+
 /// The command that recovers the cluster on `host`, by default this one, in place of a member.
 fn suggest_replacement(members: &[String], host: Option<&String>) -> String {
     let Some(first) = members.first() else { return String::new() };
     let host = host.filter(|it| *it != "localhost");
     let mut help = format!(
-        "\nhelp: if {first} is lost, and {} takes its place: lifeboat recover run{}{}{}{}{} --replaces {}",
+        "\nhelp: if {first} is lost, and {} takes its place: {} --replaces {}",
         host.map_or("this host", String::as_str),
-        repeat_flags::<BackupArgs>(|_| true),
-        repeat_flags::<DiscoverArgs>(|flag| flag == "cluster" || flag.starts_with("ssh-")),
-        repeat_flags::<RunsArgs>(|_| true),
-        repeat_flags::<ProgramArgs>(|_| true),
-        repeat_flags::<super::run::RunArgs>(|flag| ["dry-run", "suspend-jobs"].contains(&flag)),
+        repeat_run(),
         quote(&host.map_or(first.clone(), |host| format!("{first}={host}"))),
     );
     if members.len() > 1 || host.is_none() {

@@ -23,6 +23,7 @@ pub(super) struct NextAttempt<'a> {
     /// What `recover run` restores. `recover replace` has none.
     pub(super) backup: Option<&'a BackupArgs>,
     pub(super) allows_healthy: bool,
+    pub(super) login: Option<(String, String)>,
 }
 
 impl NextAttempt<'_> {
@@ -43,7 +44,7 @@ impl NextAttempt<'_> {
                 plan = plan.clone().with_current_spec(spec).unwrap_or(plan);
                 plan.by = Some(self.runs.current_holder()?);
                 plan.agent = self.program.read_program()?;
-                let fleet = self.patience.connect(&plan.spec)?;
+                let fleet = self.patience.connect_run(&plan, self.login.clone())?;
                 let run = RecoveryRun { plan: &plan, journal: &journal, fleet: &fleet };
                 block_on(async { Ok(run.find_standing(self.backup.is_some()).await?) })
                     .map_err(|failure| explain_stop(failure, next.after_stop(&plan)))?

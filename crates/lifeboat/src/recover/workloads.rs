@@ -1,47 +1,10 @@
 //! What `recover` prints about the clients of the restored data.
 
-use super::backup::{BackupArgs, BackupSource, is_worth_fetching};
-use crate::{
-    context::block_on, inspect::command_line::repeat_flags, interrupt::Interrupt, output,
-    report::Failure,
-};
+use super::backup::BackupArgs;
+use crate::{context::block_on, inspect::command_line::repeat_flags, interrupt::Interrupt, output};
 use hosts::quote;
 use jiff::Timestamp;
-use recover::{BuiltData, RecoveryPlan, RecoveryRun, describe_repeats, list_manual_steps};
-use std::path::Path;
-
-/// Adds the workloads that will repeat to the plan of a Kubernetes cluster. This fetches the
-/// backup to `folder`, and keeps it in `source` for the run.
-pub(super) fn add_repeats(
-    backup: &BackupArgs,
-    plan: &mut RecoveryPlan,
-    source: Option<&mut BackupSource>,
-    folder: &Path,
-    interrupt: Option<&Interrupt>,
-) -> Result<(), Failure> {
-    let Some(source) = source else { return Ok(()) };
-    let stored = source.point.in_repository().map(|it| &it.chosen.backup.manifest.etcd);
-    let is_kubernetes =
-        stored.map_or(plan.find_api_host().is_some(), |it| it.kubernetes_uid.is_some());
-    if !is_kubernetes || !is_worth_fetching(plan) {
-        return Ok(());
-    }
-    let point = backup.fetch_backup(source, folder, interrupt)?;
-    let mut lines = describe_repeats(&point.snapshot.db(), Timestamp::now());
-    source.fetched = Some(point);
-    if !lines.is_empty() {
-        lines.push(String::from(match plan.kubernetes.suspends_jobs {
-            true => "the CronJobs and Jobs will be suspended; Pods cannot be",
-            false if plan.can_suspend_jobs() => {
-                "these will run, even if they have run since the point; --suspend-jobs suspends the CronJobs and Jobs"
-            }
-            false => "these will run, even if they have run since the point",
-        }));
-    }
-    let labels = std::iter::once("repeats".to_owned()).chain(std::iter::repeat(String::new()));
-    plan.backup.undone.extend(labels.zip(lines));
-    Ok(())
-}
+use recover::{BuiltData, RecoveryRun, list_manual_steps};
 
 /// Prints what is left to do after a finished run. Nothing here can fail it.
 pub(super) fn print_remaining_work(

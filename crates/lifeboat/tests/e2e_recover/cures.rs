@@ -20,8 +20,6 @@ struct Case {
     by_hand: &'static [(&'static str, &'static str)],
     /// Words of the steps that are alternatives to the chosen cure.
     skipped: &'static [&'static str],
-    /// A placeholder in a command, for which the addresses of all hosts are filled in.
-    placeholder: Option<&'static str>,
     /// How many hosts are gone for good. These are the first ones.
     lost_hosts: usize,
 }
@@ -34,7 +32,6 @@ const ONE: Case = Case {
     arguments: "",
     by_hand: &[],
     skipped: &[],
-    placeholder: None,
     lost_hosts: 0,
 };
 const TWO: Case = Case { members: 2, ..ONE };
@@ -77,11 +74,7 @@ impl Case {
             if self.skipped.iter().any(|words| has(words)) {
                 skipped.retain(|words| !has(words));
             } else if let Some(command) = step["command"].as_str() {
-                let all = Vec::from_iter(hosts.iter().map(|it| it.address().to_string())).join(",");
-                run_printed(
-                    host,
-                    &self.placeholder.map_or(command.into(), |it| command.replace(it, &all)),
-                );
+                run_printed(host, command);
             } else if let Some(at) = by_hand.iter().position(|(words, _)| has(words)) {
                 run_script(host, by_hand.remove(at).1).ok();
             }

@@ -315,7 +315,7 @@ fn a_run_that_a_later_one_followed_is_not_taken_back_before_it() {
 #[test]
 #[ignore = "exhaustive: runs in ./test release"]
 fn a_run_that_has_changed_nothing_is_dropped_and_starts_nothing() {
-    let mut scene = Scene::without_clients(EtcdOnHosts::builder(Etcd::V3_5));
+    let scene = Scene::without_clients(EtcdOnHosts::builder(Etcd::V3_5));
     scene.lose_all_members();
 
     // What can be known without a run does not begin one.
@@ -334,9 +334,6 @@ fn a_run_that_has_changed_nothing_is_dropped_and_starts_nothing() {
         let unknown = Run::of(&mut scene.recover(command, ["--from-member", "m9"])).code_is(2);
         unknown.stderr_has(&["m9 is not among the members", "m1, m2, m3"]);
     }
-    scene.more_etcd = "  version: '3.6'\n".to_owned();
-    scene.run().code_is(5).stderr_has(&["etcd.version is 3.6, but etcd on m1, m2, m3 is 3.5."]);
-    scene.more_etcd.clear();
     Run::of(&mut scene.recover("rollback", [""; 0])).code_is(1).stderr_has(&["found no run"]);
 
     let good = std::fs::read(scene.snapshot()).unwrap();

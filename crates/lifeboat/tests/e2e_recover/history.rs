@@ -53,7 +53,7 @@ fn a_continued_run_and_hosts_that_pull_restore_the_planned_point() {
     claim.wait();
     run.kill();
     let keys = script.stdout.lines().find_map(|line| line.split_once("  keys  ")).unwrap().1;
-    run.end().stderr_has(&[&format!("  keys  {keys}\n")]);
+    run.end().stderr_has(&[&format!("keys: {}\n", keys.trim())]);
     claim.open();
     let runs = scene.state_dir.join("recover").read_dir().unwrap();
     let build = runs.map(|run| run.unwrap().path().join("build")).find(|it| it.exists());

@@ -81,7 +81,7 @@ fn a_host_that_stays_away_ends_the_run_until_it_is_back() {
     };
 
     let mut run = cut_at("Move the old data aside");
-    assert!(run.wait_for(|line| line.contains("m1: ")).is_some());
+    assert!(run.wait_for(|line| line.contains("m2: ")).is_some());
     // A terminal sends it to the whole group, and so to every ssh that is in it.
     let group = format!("-{}", run.child.id());
     assert!(Command::new("kill").args(["-INT", "--", &group]).status().unwrap().success());

@@ -28,6 +28,7 @@ mod unfinished;
 mod unusual_hosts;
 mod wal_dir;
 mod whole;
+mod without_ssh;
 
 use std::ffi::OsStr;
 use std::fs::File;

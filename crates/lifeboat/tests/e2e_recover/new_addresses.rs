@@ -27,7 +27,7 @@ fn new_host_takes_the_place_of_the_only_member() {
     site.run_on(new, &command).code_is(5).stderr_has(&["would split the cluster"]);
 
     old.cut_power();
-    let run = site.run_on(new, "sh sheet --replaces m1").ok();
+    let run = site.run_on(new, "sh sheet --replaces m1 -v").ok();
     assert!(run.stdout.ends_with("Protected: prod\n"), "{run}");
     run.stderr_has(&["keeps its own /etc/etcd/pki/server.pem", "restart and unseal Vault"]);
     let etcdctl = format!("{} {}", cluster.etcdctl_on_host(), cluster.flags_on_host());
@@ -84,7 +84,7 @@ fn old_host_is_found_although_its_name_leads_to_the_new_one() {
     let leaves_out = format!("leaves out http://{}:2380", old.address());
     site.run_on(new, "sh sheet --replaces m1").code_is(5).stderr_has(&[&leaves_out, "would split"]);
     old.cut_power();
-    site.run_on(new, "sh sheet --replaces m1").ok().stderr_has(&["m1=http://etcd.test:2380"]);
+    site.run_on(new, "sh sheet --replaces m1 -v").ok().stderr_has(&["m1=http://etcd.test:2380"]);
     assert!(new.ssh(&format!("{} get key", cluster.etcdctl_on_host())).stdout.contains("first"));
 }
 

@@ -29,8 +29,8 @@ fn a_cluster_whose_hosts_are_gone_comes_back_on_new_ones() {
     let mut scene = scene();
     scene.more_etcd = "  owner: etcd:etcd\n".to_owned();
     let plan = Run::of(&mut scene.recover("plan", [""; 0])).ok();
-    assert!(plan.stdout.contains("in /var/lib/etcd/n1; no old data"), "{plan}");
-    let plan = plan.stderr_has(&["n1: no old data", "n2: the unit etcd is not enabled"]);
+    assert!(plan.stdout.starts_with("Restore prod on n1, n2, n3"), "{plan}");
+    let plan = plan.stderr_has(&["n1: no old data", "n1, n2, n3: the unit etcd is not enabled"]);
     assert!(!plan.stderr.contains("error"), "{plan}");
     assert!(!plan.stdout.contains("systemctl"), "{plan}");
     let next = format!("next: lifeboat recover run {} --state-dir ", scene.spec().display());

@@ -49,7 +49,7 @@ fn hosts_fetch_the_backup_themselves_and_keep_no_credentials() {
     scene.lose_all_members();
     let secret = Identity::ReadOnly.secret();
     let said = assert_not_in_process_list(secret, || {
-        let plan = with_store(&mut scene.recover("plan", [""; 0])).ok();
+        let plan = with_store(&mut scene.recover("plan", ["-v"])).ok();
         assert!(plan.stdout.contains("using AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY"), "{plan}");
         [plan, with_store(&mut scene.recover("run", [""; 0])).ok()]
     });

@@ -386,8 +386,6 @@ fn what_would_cost_the_cluster_its_quorum_or_a_healthy_member_is_refused() {
     scene.more_etcd = "  user: root\n  password-file: /etc/etcd/password\n".to_owned();
     let healthy = Run::of(&mut replace(&scene, "m3", &["--yes"]));
     healthy.code_is(5).stderr_has(&["m3 is healthy", "--allow-healthy"]);
-    let unknown = Run::of(&mut replace(&scene, "m9", &["--yes"]));
-    unknown.code_is(2).stderr_has(&["no member m9; it has m1, m2, m3"]);
     let now: Vec<u64> = scene.hosts.iter().map(|host| host.active_since("etcd")).collect();
     assert_eq!(now, since);
     assert_eq!(scene.client().etcdctl(["member", "list"]).stdout, before);

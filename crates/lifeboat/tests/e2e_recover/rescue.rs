@@ -106,7 +106,7 @@ fn a_member_of_3_5_that_runs_without_quorum_gives_all_that_the_backup_has_not() 
     // Without asking etcd, only ages are known; not that of a file, which may have been copied.
     let file = fs::File::options().write(true).open(scene.snapshot()).unwrap();
     file.set_modified(SystemTime::now() + Duration::from_secs(3600)).unwrap();
-    let plan = Run::of(&mut scene.recover("plan", [""; 0])).ok();
+    let plan = Run::of(&mut scene.recover("plan", ["-v"])).ok();
     assert!(line(&plan.stdout, "* the backup").contains("file dated"), "{plan}");
     assert!(plan.stdout.contains("newer than the backup is not known"), "{plan}");
     assert!(line(&plan.stdout, "m2's data, etcd runs").contains("not known"), "{plan}");
@@ -115,11 +115,11 @@ fn a_member_of_3_5_that_runs_without_quorum_gives_all_that_the_backup_has_not() 
         "{plan}"
     );
 
-    let plan = Run::of(&mut scene.recover("plan", ["--query-etcd"])).ok();
+    let plan = Run::of(&mut scene.recover("plan", ["--query-etcd", "-v"])).ok();
     let of_member = line(&plan.stdout, "m2's data, etcd runs");
     assert!(of_member.contains(&format!(" {} ", scene.revision)), "{plan}");
     assert!(line(&plan.stdout, "* the backup").contains("41 revisions that m2 has"), "{plan}");
-    let offer = "Recommended: m2's data, newer than the backup by 41 revisions; to use m2's data instead of the backup: --from-member m2";
+    let offer = "m2 has 41 revisions more; to keep them, add --from-member m2";
     assert!(plan.stdout.contains(offer), "{plan}");
 
     let plan = Run::of(&mut scene.recover("plan", ["--from-member", "m2", "--verbose"])).ok();
@@ -138,7 +138,7 @@ fn a_member_of_3_5_that_runs_without_quorum_gives_all_that_the_backup_has_not() 
         "#!/bin/sh\ncase \"$1\" in *.snapshot) if mkdir /run/fault 2>/dev/null; then\n\
          tr v w <\"$1\"; exit\nfi ;; esac\nexec /usr/bin/cat \"$@\"\n",
     );
-    let run = Run::of(&mut scene.run_from("m2")).ok();
+    let run = Run::of(scene.run_from("m2").arg("-v")).ok();
     run.stderr_has(&[
         "* m2's data, etcd runs",
         "m2's data: revision",
@@ -311,7 +311,7 @@ fn data_of_a_host_that_goes_come_back_on_one_that_stays() {
     }
     let source = scene.hosts[1].address().to_string();
     let run = Run::of(&mut scene.run_from(&source)).ok();
-    run.stderr_has(&[&format!("* {source}'s data, etcd runs")]);
+    run.stderr_has(&[&format!("From      {source}'s data")]);
     scene.assert_serves_backup();
     assert!(!scene.hosts[1].is_active("etcd"));
 }
@@ -391,7 +391,7 @@ fn a_damaged_directory_is_refused_by_its_name_and_the_backup_offered() {
     ));
     Run::of(&mut scene.run_from("m2")).code_is(3).stderr_has(&parts);
 
-    let run = scene.run().ok();
+    let run = Run::of(&mut scene.recover("run", ["-v"])).ok();
     run.stderr_has(&["m2's data", "unusable as is"]);
     scene.assert_serves_backup();
     let said = scene.cluster.client().etcdctl(["get", GENERATION, "--print-value-only"]).stdout;
@@ -410,7 +410,7 @@ fn with_authentication_the_log_is_read_and_the_database_alone_can_be_taken() {
     scene.write_more();
     scene.lose_with_data(0);
     scene.lose_with_data(2);
-    let plan = Run::of(&mut scene.recover("plan", ["--from-member", "m2"])).ok();
+    let plan = Run::of(&mut scene.recover("plan", ["--from-member", "m2", "-v"])).ok();
     assert!(line(&plan.stdout, "* m2's data").contains(&format!(" {} ", scene.revision)), "{plan}");
     // What was applied is in the database when etcd has stopped.
     Run::of(&mut scene.recover("run", ["--from-member", "m2", "--db-only"])).ok();

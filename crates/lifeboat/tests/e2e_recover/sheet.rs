@@ -181,14 +181,14 @@ fn sheet_replaces_the_files_of_a_reinstalled_host() {
     site.recover("files --dry-run").ok();
     assert_eq!((host.try_ssh(STATE).stdout, host.active_since("etcd")), before);
 
-    site.recover("files")
+    site.recover("files -v")
         .ok()
         .stderr_has(&["replaces /etc/etcd/pki/ca.pem", "keeps /etc/etcd/pki/keys.yaml"]);
     host.ssh("systemctl start etcd");
     assert!(!host.is_active("etcd"));
     host.ssh("cd /var/backups/lifeboat-*/etc/etcd/pki && grep another ca.pem && ls more/other");
     host.ssh("cd /etc/etcd/pki && grep newer keys.yaml && test -L more && grep linked more/*");
-    site.recover_to_protected("").stderr_has(&["0 to add, 0 to replace"]);
+    site.recover_to_protected("-v").stderr_has(&["0 to add, 0 to replace"]);
     assert_eq!(read_key(&cluster), "first");
     assert_eq!(host.ssh("stat -c %a / /etc /etc/default").stdout, "755\n755\n755\n");
 }

@@ -49,16 +49,15 @@ fn a_host_with_busybox_and_an_owner_without_a_name_is_recovered_once_sudo_needs_
 }
 
 #[test]
-fn one_session_per_connection_is_enough_and_a_noisy_shell_is_refused() {
+fn recovery_tolerates_one_session_per_connection_and_a_noisy_login() {
     let scene = lose_member_on_busybox();
     let host = &scene.hosts[0];
-    host.ssh("echo 'echo welcome' >~ops/.ssh/rc && chmod 644 ~ops/.ssh/rc");
-    scene.run().code_is(1).stderr_has(&["welcome", "startup files print nothing"]);
-    host.ssh("rm ~ops/.ssh/rc");
-
+    host.ssh("echo 'printf welcome' >~ops/.ssh/rc && chmod 644 ~ops/.ssh/rc");
     host.write("/etc/ssh/sshd_config.d/sessions.conf", "MaxSessions 1\n");
     host.ssh("systemctl restart ssh.service && /usr/sbin/sshd -T | grep -x 'maxsessions 1'");
     scene.run().ok();
+    scene.lose_all_members();
+    Run::of(&mut scene.recover("run", ["--from-member", "m1"])).ok();
     scene.assert_serves_backup();
 }
 

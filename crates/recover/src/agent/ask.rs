@@ -70,6 +70,7 @@ impl AgentQuestion {
         answer.cluster_id = status.header.cluster_id;
         answer.version = status.version;
         answer.revision = status.header.revision;
+        answer.bytes = status.db_size.unsigned_abs();
         answer.is_learner = status.is_learner;
         answer.raft_index = status.raft_index;
         list_members(&connection, answer).await?;
@@ -127,8 +128,11 @@ impl AgentQuestion {
 
     fn connect_options(&self) -> Result<ConnectOptions, String> {
         let identity = self.cert.clone().zip(self.key.clone());
-        let credentials = match (&self.user, &self.password_file) {
-            (Some(user), Some(file)) => {
+        let credentials = match (&self.login, &self.user, &self.password_file) {
+            (Some((user, password)), ..) => {
+                Some(Credentials { user: user.clone(), password: Secret::new(password) })
+            }
+            (_, Some(user), Some(file)) => {
                 let password = Secret::read(file)
                     .map_err(|error| format!("cannot read {}: {error}", file.display()))?;
                 Some(Credentials { user: user.clone(), password })

@@ -48,7 +48,7 @@ impl AgentAnswer {
             };
             let Some(other) = all.find(is_more) else { continue };
             let why = answer.describe_new_cluster(other);
-            remarks.push(format!("{label} is serving, but {why}"));
+            remarks.push(format!("{label}: etcd is serving, but {why}"));
             answer.healthy = false;
             answer.error = Some(why);
             // The revision of an empty cluster does not tell what clients of the old one have seen.
@@ -215,7 +215,7 @@ mod tests {
         assert_eq!(
             AgentAnswer::disown_new_clusters(&mut answers, None),
             [
-                "m1 is serving, but it was reinitialised with an empty data directory: it is at revision 5, while the data on m2's disk is at 800"
+                "m1: etcd is serving, but it was reinitialised with an empty data directory: it is at revision 5, while the data on m2's disk is at 800"
             ]
         );
     }

@@ -212,9 +212,7 @@ impl KubernetesQuestion {
                 (read(job, "namespace").to_owned(), format!("{kind}/{}", read(job, "name")))
             }));
         }
-        let is_awaited = |it: &NodeState| {
-            matches!(it, NodeState::Silent | NodeState::LeftOut | NodeState::Missing)
-        };
+        let is_awaited = |it: &NodeState| matches!(it, NodeState::Silent | NodeState::Missing);
         let is_done = !report.nodes.values().any(is_awaited);
         Ok((report, is_done))
     }

@@ -31,8 +31,8 @@ impl KubernetesReport {
                     "node {name} has not renewed its lease; check that it reaches the API server, and {RESTART}"
                 ),
                 NodeState::LeftOut => format!(
-                    "node {name} is a control plane that was not recovered; if it has etcd data, keep it \
-                     off, and run: kubectl delete node {name}"
+                    "node {name} has no etcd member yet; only if its host is gone for good, run: \
+                     kubectl delete node {name}"
                 ),
                 NodeState::Missing => format!(
                     "node {name} has not registered; point the endpoint to it, then run there: \

@@ -7,10 +7,12 @@ use etcd_schema::Member;
 use futures::future::join_all;
 use hosts::{
     discover::{
+        StartRisks,
         distribution::{self, port_of},
         host_of_url, remote_host_of_url, visit_this_host_for,
     },
     platform::Platform,
+    spec::Service,
 };
 use repository::listing::is_local;
 use serde::{Deserialize, Serialize};
@@ -38,6 +40,9 @@ pub struct PeerQuestion {
     /// The peer URLs of the host's member. Empty if its etcd is only stopped.
     pub(super) own_urls: Vec<String>,
     pub(super) waits_for_callers: bool,
+    pub(super) service: Service,
+    /// Those of the settings that the run installs. The default is those of the host's own.
+    pub(super) start_risks: Option<StartRisks>,
     /// The members to probe. Without any, the host returns its member lists.
     pub(super) targets: Vec<Member>,
 }
@@ -45,7 +50,9 @@ pub struct PeerQuestion {
 /// The response to a [`PeerQuestion`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PeerAnswer {
-    pub(super) lists: Vec<MemberList>,
+    pub(crate) lists: Vec<MemberList>,
+    #[serde(default)]
+    pub(crate) start_risks: StartRisks,
     pub(super) platform: Option<Platform>,
     /// One for each target.
     pub(super) probes: Vec<Probe>,
@@ -94,7 +101,10 @@ impl PeerQuestion {
         add("connections to the peer port", callers.chain([own]).collect());
         let platform =
             distribution::find(&report, Path::new("/")).map(|it| it.installation.platform);
-        PeerAnswer { lists, platform, probes: Vec::new() }
+        let own = report.all_etcds().filter(|it| it.data_dir == host.data_dir);
+        let own = own.filter(|it| it.service.as_ref() == Some(&self.service)).map(StartRisks::of);
+        let start_risks = self.start_risks.iter().cloned().chain(own).next().unwrap_or_default();
+        PeerAnswer { lists, start_risks: start_risks.confirm_here(), platform, probes: Vec::new() }
     }
 
     /// The hosts that connect to the peer port. They are the only evidence of members that joined
@@ -146,7 +156,10 @@ impl PeerQuestion {
 
 /// A loopback client URL, as on k0s, would reach this host's etcd. It is moved to the peer's host,
 /// and so is this host's own URL if the peer has none.
-fn list_client_urls(host: &AgentQuestion, member: &Member) -> impl Iterator<Item = String> {
+pub(crate) fn list_client_urls(
+    host: &AgentQuestion,
+    member: &Member,
+) -> impl Iterator<Item = String> {
     let peer = member.peer_urls.iter().find_map(|url| remote_host_of_url(url));
     let is_known = !member.client_urls.is_empty();
     let urls = if is_known { &member.client_urls } else { &host.endpoints };

@@ -1,14 +1,19 @@
 //! Collects member lists from the repository and the hosts, and has the hosts probe the members.
 
 use super::{LeftOut, MemberList, PeerAnswer, PeerQuestion, address, addresses, member_at};
-use crate::{AgentQuestion, Fleet, RecoveryPlan, RunError, lineage::DataLineage};
+use crate::{
+    AgentProgram, AgentQuestion, ChosenBackup, Fleet, HostSetup, RunError, lineage::DataLineage,
+};
 use etcd_schema::{Member, MemberId};
 use history::HistoryError;
-use hosts::{discover::remote_host_of_url, spec::ResolvedHost};
+use hosts::{
+    discover::remote_host_of_url,
+    spec::{ClusterSpec, ResolvedHost},
+};
 use repository::Manifest;
 use serde::{Deserialize, Serialize};
 use source::RepositoryPoint;
-use std::{net::IpAddr, path::Path, time::Duration};
+use std::{collections::BTreeMap, net::IpAddr, path::Path, time::Duration};
 
 /// A slow store must not delay a recovery for long.
 const STORE_TIMEOUT: Duration = Duration::from_secs(20);
@@ -51,7 +56,7 @@ impl StoredMembers {
     }
 }
 
-fn list_of(backup: &Manifest) -> MemberList {
+pub(crate) fn list_of(backup: &Manifest) -> MemberList {
     let members = backup.etcd.members.iter().map(|it| Member {
         id: MemberId::parse_key(it.id.as_bytes()).unwrap_or_default(),
         client_urls: it.client_urls.clone(),
@@ -62,12 +67,16 @@ fn list_of(backup: &Manifest) -> MemberList {
 }
 
 impl LeftOut {
-    /// Has the lists of the plan's repository or snapshot file. No host is contacted.
-    pub fn of_plan(plan: &RecoveryPlan) -> Self {
-        let members = plan.spec.hosts.iter().filter_map(|host| host.member.as_ref());
+    /// Has the lists of the repository or the snapshot file. No host is contacted.
+    pub(crate) fn of_backup(
+        spec: &ClusterSpec,
+        setups: &BTreeMap<String, HostSetup>,
+        backup: Option<&ChosenBackup>,
+    ) -> Self {
+        let members = spec.hosts.iter().filter_map(|host| host.member.as_ref());
         let included = members.flat_map(|it| &it.peer_urls).map(|url| address(url)).collect();
         let mut found = Self { included, ..Self::default() };
-        for replacement in plan.setups.values().flat_map(|it| &it.replaces) {
+        for replacement in setups.values().flat_map(|it| &it.replaces) {
             let mut old = [member_at(replacement.peer_urls.clone())];
             let mut hosts = replacement.peer_urls.iter().filter_map(|url| remote_host_of_url(url));
             let has_address = hosts.any(|host| host.parse::<IpAddr>().is_ok());
@@ -77,7 +86,7 @@ impl LeftOut {
             found.locate_replaced(&mut old);
             found.replaced.extend(addresses(&old[0]));
         }
-        for backup in plan.other_backup.iter().chain([&plan.backup]) {
+        if let Some(backup) = backup {
             let StoredMembers { current, mut earlier } =
                 backup.member_lists.clone().unwrap_or_default();
             // An earlier list without a recovered member is from before a move to other hosts.
@@ -87,40 +96,42 @@ impl LeftOut {
             found.add(MemberList { source: backup.from.clone(), members });
         }
         // A host without a member has its etcd stopped.
-        let stopped = plan.spec.hosts.iter().filter(|it| it.member.is_none());
+        let stopped = spec.hosts.iter().filter(|it| it.member.is_none());
         let stopped = Vec::from_iter(stopped.map(|it| it.host.clone()));
         let members = found.lists.iter().flat_map(|list| &list.members);
         found.included.extend(members.filter(|it| super::is_on(it, &stopped)).flat_map(addresses));
         found
     }
 
-    /// Also collects the hosts' lists, and probes the left-out members from every host.
-    pub async fn search(plan: &RecoveryPlan, fleet: &Fleet) -> Result<Self, RunError> {
-        let mut found = Self::of_plan(plan);
-        fleet.push_agent(&plan.agent).await?;
-        for (label, answer) in ask(plan, fleet, &[]).await? {
-            found.platform = found.platform.or(answer.platform);
-            for list in answer.lists {
-                found.add(MemberList { source: format!("{} on {label}", list.source), ..list });
+    /// Adds the lists that the `hosts` have found, and probes the left-out members from every host.
+    pub(crate) async fn search(
+        &mut self,
+        search: &PeerSearch<'_>,
+        hosts: &[(String, PeerAnswer)],
+    ) -> Result<(), RunError> {
+        for (label, answer) in hosts {
+            self.platform = self.platform.or(answer.platform);
+            for list in answer.lists.clone() {
+                self.add(MemberList { source: format!("{} on {label}", list.source), ..list });
             }
         }
         for _ in 0..PROBE_ROUNDS {
-            let targets = found.list_unprobed();
+            let targets = self.list_unprobed();
             if targets.is_empty() {
                 break;
             }
-            let answers = ask(plan, fleet, &targets).await?.into_iter();
+            let answers = search.ask(&targets).await?.into_iter();
             for (member, mut probe) in answers.flat_map(|(_, it)| targets.iter().zip(it.probes)) {
-                found.locate_replaced(&mut probe.members);
-                found.included.extend(addresses(member).filter(|_| probe.is_included));
-                let best = found.probes.entry(address(&member.peer_urls[0])).or_default();
+                self.locate_replaced(&mut probe.members);
+                self.included.extend(addresses(member).filter(|_| probe.is_included));
+                let best = self.probes.entry(address(&member.peer_urls[0])).or_default();
                 best.is_open |= probe.is_open;
                 if (probe.has_quorum, probe.members.len()) > (best.has_quorum, best.members.len()) {
                     (best.has_quorum, best.members) = (probe.has_quorum, probe.members);
                 }
             }
         }
-        Ok(found)
+        Ok(())
     }
 
     fn add(&mut self, mut list: MemberList) {
@@ -142,21 +153,35 @@ impl LeftOut {
     }
 }
 
-async fn ask(
-    plan: &RecoveryPlan,
-    fleet: &Fleet,
-    targets: &[Member],
-) -> Result<Vec<(String, PeerAnswer)>, RunError> {
-    let question = |host: &ResolvedHost| {
-        let peers = Some(PeerQuestion {
-            own_urls: host.member.iter().flat_map(|it| it.peer_urls.clone()).collect(),
-            // Three hosts are a minority only among seven members, which is not worth the wait.
-            waits_for_callers: fleet.hosts().len() < 3,
-            targets: targets.to_vec(),
-        });
-        let (data_dir, wal_dir) = (Some(host.data_dir.clone()), host.wal_dir.clone());
-        Some(AgentQuestion { peers, data_dir, wal_dir, ..AgentQuestion::default() })
-    };
-    let answers = fleet.ask_members(&plan.agent, question).await?.into_iter();
-    Ok(answers.map(|(label, answer)| (label, answer.peers.unwrap_or_default())).collect())
+/// Asks the hosts about etcd's settings, and about other members than their own.
+pub(crate) struct PeerSearch<'a> {
+    pub(crate) fleet: &'a Fleet,
+    pub(crate) agent: &'a AgentProgram,
+    pub(crate) setups: &'a BTreeMap<String, HostSetup>,
+    /// Whether a host that connects to a peer port counts as a member.
+    pub(crate) trusts_callers: bool,
+}
+
+impl PeerSearch<'_> {
+    /// Probes the targets. Without any, each host returns its member lists and start risks.
+    pub(crate) async fn ask(
+        &self,
+        targets: &[Member],
+    ) -> Result<Vec<(String, PeerAnswer)>, RunError> {
+        let question = |host: &ResolvedHost| {
+            let peers = Some(PeerQuestion {
+                own_urls: host.member.iter().flat_map(|it| it.peer_urls.clone()).collect(),
+                // Three hosts are a minority only among seven members, which is not worth the wait.
+                waits_for_callers: self.trusts_callers && self.fleet.hosts().len() < 3,
+                service: host.service.clone(),
+                start_risks: self.setups.get(&host.label).and_then(|it| it.start_risks.clone()),
+                targets: targets.to_vec(),
+            });
+            let (data_dir, wal_dir) = (Some(host.data_dir.clone()), host.wal_dir.clone());
+            Some(AgentQuestion { peers, data_dir, wal_dir, ..AgentQuestion::default() })
+        };
+        self.fleet.push_agent_once(self.agent).await?;
+        let answers = self.fleet.ask_members(self.agent, question).await?.into_iter();
+        Ok(answers.map(|(label, answer)| (label, answer.peers.unwrap_or_default())).collect())
+    }
 }

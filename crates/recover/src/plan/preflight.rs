@@ -206,7 +206,10 @@ impl RecoveryPlan {
                 findings.problems.push(warning);
                 return;
             }
-            findings.warnings.push(warning);
+            // A member is usually replaced because it has lost its data.
+            if self.replace.is_none() || !beside.is_empty() {
+                findings.warnings.push(warning);
+            }
         }
     }
 

@@ -271,3 +271,16 @@ fn a_cluster_that_is_kept_down_by_promoted_members_is_told_what_helps() {
     assert!(told("3.6.14", 2).unwrap().contains("--max-learners 3"));
     assert_eq!((told("3.6.14", 1), told("3.5.16", 2)), (None, None));
 }
+
+#[test]
+fn local_member_joins_only_an_unambiguous_cluster() {
+    let (host, mut answers) = (spec().resolve_hosts().remove(2), answers());
+    let choose = |answers: &[_]| peers::choose_cluster(&host, answers).map(|it| it.cluster_id);
+    assert_eq!(choose(&answers), Ok(ClusterId(99)));
+    answers[1].1.cluster_id = ClusterId(7);
+    assert!(choose(&answers).unwrap_err().to_string().contains("--endpoints m2"));
+    answers[0].1.healthy = false;
+    assert_eq!(choose(&answers), Ok(ClusterId(7)));
+    assert!(matches!(choose(&answers[2..]), Err(ReplaceError::NoQuorum { .. })));
+    assert_eq!(choose(&[]), Err(ReplaceError::NoPeers));
+}

@@ -18,6 +18,14 @@ use std::io;
 #[non_exhaustive]
 #[expect(missing_docs, reason = "the message of each variant says what its fields are")]
 pub enum RunError {
+    /// A member does not start with its new data.
+    #[error("{label}: etcd has exited: {cause}")]
+    Exited {
+        /// The member.
+        label: String,
+        /// The error in its log.
+        cause: String,
+    },
     /// At least one host has failed.
     #[error("{step}: {}", join_failures(failures))]
     Hosts { step: String, failures: Vec<HostError> },
@@ -122,7 +130,7 @@ impl Explain for RunError {
             Self::Build(error) => error.kind(),
             Self::MemberData(error) => error.kind(),
             Self::EncryptionConfig(error) => error.kind(),
-            Self::Cluster { .. } => FailureKind::Damaged,
+            Self::Cluster { .. } | Self::Exited { .. } => FailureKind::Damaged,
             Self::SourceUnusable(error) => error.kind(),
             Self::Replace(error) => error.kind(),
             Self::Overtaken { .. }
@@ -147,6 +155,10 @@ impl Explain for RunError {
             Self::Hosts { failures, .. } => {
                 failures.first().map_or(Advice::NONE, HostError::advice)
             }
+            Self::Exited { .. } => advise!(
+                "fix the cause, then run the same command to resume; `lifeboat recover rollback` \
+                 undoes the run"
+            ),
             Self::Cluster { .. } => advise!(
                 "check the etcd logs on the hosts; `lifeboat recover run` verifies again, \
                  `lifeboat recover rollback` restores the old cluster"

@@ -10,7 +10,7 @@ use hosts::{
     facts::{self, HostFacts},
     quote, quote_path,
     shell::ScriptFrame,
-    spec::{ClusterSpec, ResolvedHost},
+    spec::{ClusterSpec, MemberSpec, ResolvedHost},
     ssh::{HostError, RemoteHost, SshConnections},
 };
 use jiff::Timestamp;
@@ -27,6 +27,10 @@ const INSPECT: &str = "inspect the hosts";
 pub struct Fleet {
     pub(super) hosts: Vec<ResolvedHost>,
     pub(super) remotes: Vec<RemoteHost>,
+    /// Members that are queried from the first host, with its credentials. No script runs there.
+    peers: Vec<ResolvedHost>,
+    /// An etcd user and its password, if they are not those of the hosts' settings.
+    pub login: Option<(String, String)>,
     pub(crate) watcher: RunWatcher,
     /// The indexes of hosts that did not answer and are left out.
     pub(super) absent: BTreeSet<usize>,
@@ -54,6 +58,8 @@ impl Fleet {
         Ok(Self {
             hosts,
             remotes,
+            peers: Vec::new(),
+            login: None,
             watcher,
             absent: BTreeSet::new(),
             patience: None,
@@ -62,6 +68,20 @@ impl Fleet {
             verified_agent: OnceLock::new(),
             _connections: connections,
         })
+    }
+
+    /// Also queries these members, at their client URLs.
+    pub fn set_peers(&mut self, peers: &BTreeMap<String, Vec<String>>) {
+        let describe = |(name, client_urls): (String, _)| ResolvedHost {
+            label: name.clone(),
+            member: Some(MemberSpec { name, peer_urls: Vec::new(), client_urls }),
+            ..self.hosts[0].clone()
+        };
+        self.peers = peers.clone().into_iter().map(describe).collect();
+    }
+
+    pub(super) fn hosts_and_peers(&self) -> impl Iterator<Item = &ResolvedHost> {
+        self.hosts.iter().chain(&self.peers)
     }
 
     /// Reports to another watcher from now on.
@@ -176,8 +196,13 @@ impl Fleet {
         agent: &AgentProgram,
         question: impl Fn(&ResolvedHost) -> Option<AgentQuestion>,
     ) -> Result<Vec<(String, AgentAnswer)>, RunError> {
-        let parts = self.hosts.iter().zip(&self.remotes).filter_map(|(host, remote)| {
-            let question = question(host)?.for_host(host);
+        let parts = self.hosts_and_peers().enumerate().filter_map(|(number, host)| {
+            let mut question = question(host)?.for_host(host);
+            question.login.clone_from(&self.login);
+            let remote = self.remotes.get(number).unwrap_or_else(|| {
+                (question.data_dir, question.exit) = (None, None);
+                &self.remotes[0]
+            });
             // The question is quoted as one word, so the shell interprets nothing in it.
             let text = format!(
                 "set -eu\nmain() {{\nprintf %s {} | {} recover agent\n}}\nmain\n",
@@ -204,6 +229,17 @@ impl Fleet {
     ) -> Result<AgentAnswer, RunError> {
         let to_one = |host: &ResolvedHost| (host.label == label).then(|| question.clone());
         Ok(self.ask_members(agent, to_one).await?.pop().unwrap_or_default().1)
+    }
+
+    /// Asks the member at these URLs, from the host with that label.
+    pub(crate) async fn ask_at(
+        &self,
+        agent: &AgentProgram,
+        label: &str,
+        urls: &[String],
+    ) -> Result<AgentAnswer, RunError> {
+        let question = AgentQuestion { endpoints: urls.to_vec(), ..AgentQuestion::default() };
+        self.ask_member(agent, label, question).await
     }
 
     pub(crate) fn report_remark(&self, text: String) {

@@ -62,7 +62,7 @@ impl RunStore {
 
 impl RecoveryRun<'_> {
     /// Asks the members again for a resumed recovery, if the old cluster may have come back.
-    pub async fn survey_if_unchanged(
+    pub(crate) async fn survey_if_unchanged(
         &self,
     ) -> Result<Option<Vec<(String, AgentAnswer)>>, RunError> {
         if self.journal.has_stopped_services()? && !self.runs_old_data().await {

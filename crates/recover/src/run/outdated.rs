@@ -27,7 +27,7 @@ pub enum RunStanding {
 
 impl RecoveryPlan {
     /// Ignores the locks and the staged data of the outdated run that this plan supersedes.
-    pub fn disregard_run(&mut self, run: Option<&str>) {
+    pub(crate) fn disregard_run(&mut self, run: Option<&str>) {
         let Some(run) = run else { return };
         for facts in self.facts.values_mut() {
             facts.lock.take_if(|lock| lock.run == run);
@@ -54,6 +54,13 @@ impl RecoveryRun<'_> {
         let is_serving = answers.iter().any(|(_, answer)| answer.healthy || answer.denied);
         if !is_serving && (plan.replace.is_some() && wants_recovery || self.has_relapsed()?) {
             return Ok(RunStanding::Outdated("the cluster has failed since".to_owned()));
+        }
+        let serving = answers.iter().filter(|(_, answer)| answer.healthy);
+        let others = serving.filter(|(label, _)| Some(&**label) != plan.replaced_member());
+        let ids = Vec::from_iter(others.map(|(_, answer)| answer.cluster_id));
+        if plan.replace.as_ref().is_some_and(|it| !ids.is_empty() && !ids.contains(&it.cluster_id))
+        {
+            return Ok(RunStanding::Outdated("the cluster has been rebuilt since".to_owned()));
         }
         if plan.replace.is_some() && !journal.has_begun("verify")? {
             return Ok(RunStanding::Current);

@@ -38,6 +38,14 @@ impl Fleet {
         Ok(())
     }
 
+    /// Like [`push_agent`](Self::push_agent), unless this process has already done that.
+    pub(crate) async fn push_agent_once(&self, agent: &AgentProgram) -> Result<(), RunError> {
+        match self.verified_agent.get() {
+            Some(_) => Ok(()),
+            None => self.push_agent(agent).await,
+        }
+    }
+
     async fn copy_program(
         &self,
         remote: &RemoteHost,

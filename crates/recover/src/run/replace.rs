@@ -1,6 +1,10 @@
 //! The parts of a replacement in which the cluster itself is asked and changed.
 
-use super::{RecoveryRun, RunError, RunEvent, verify::probe_question, wait::ELECTED_SECONDS};
+use super::{
+    RecoveryRun, RunError, RunEvent,
+    verify::probe_question,
+    wait::{ELECTED_SECONDS, WORD_SECONDS, check_exit},
+};
 use crate::{
     agent::{
         AgentAnswer, AgentQuestion, ExpectedHash, MembershipChange, WriteProbe, find_cluster_faults,
@@ -217,10 +221,20 @@ impl RecoveryRun<'_> {
         let label = replace.member.clone();
         (self.fleet.watcher)(RunEvent::Begun { label: label.clone() });
         let (mut at, mut moved) = ((0, 0), Instant::now());
+        let (begun, mut checked) = (moved, moved);
         loop {
             let Err(why) = self.try_to_promote(replace, step, id).await else {
                 return self.note_done_host(step, &label);
             };
+            if checked.elapsed().as_secs() >= WORD_SECONDS {
+                let exit = self.ask_for_exit(self.replaced_host(replace), begun);
+                let question = AgentQuestion { exit, ..AgentQuestion::default() };
+                check_exit(
+                    &label,
+                    &self.fleet.ask_member(&self.plan.agent, &label, question).await?,
+                )?;
+                checked = Instant::now();
+            }
             let now = self.measure_progress(replace).await?;
             if now != at {
                 (at, moved) = (now, Instant::now());
@@ -286,9 +300,8 @@ impl RecoveryRun<'_> {
             let revision = written.probed.unwrap_or(written.revision);
             // A member blocks its writes while it hashes, and this cluster has clients.
             let mut answers = Vec::new();
-            for part in &step.hosts {
-                let one_host = RunStep { hosts: vec![part.clone()], ..step.clone() };
-                answers.extend(self.hash_when_healthy(&one_host, Some(revision)).await?);
+            for host in self.fleet.hosts_and_peers().filter(|it| replace.is_compared(&it.label)) {
+                answers.extend(self.hash_when_healthy(&[host], Some(revision)).await?);
             }
             let hash_kv = answers.iter().find_map(|(_, answer)| answer.hash).unwrap_or_default();
             let mut faults =

@@ -36,11 +36,12 @@ impl RecoveryRun<'_> {
             verified.not_compared = Some("etcd requires a password, which is in no backup");
             return self.note_done_host(step, &self.fleet.hosts[0].label);
         }
-        let mut answers = self.hash_when_healthy(step, revision).await?;
+        let hosts = Vec::from_iter(step.hosts.iter().map(|part| &self.fleet.hosts[part.host]));
+        let mut answers = self.hash_when_healthy(&hosts, revision).await?;
         let mut built = built.clone();
         if self.plan.is_rancher() && answers.iter().all(|(_, answer)| answer.healthy) {
             // The first answers may be from before the last server was promoted.
-            answers = self.hash_when_healthy(step, revision).await?;
+            answers = self.hash_when_healthy(&hosts, revision).await?;
             // The distribution chooses the IDs, so the members only have to agree on them.
             built.cluster_id = answers[0].1.cluster_id;
             built.member_ids =

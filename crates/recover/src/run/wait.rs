@@ -1,10 +1,7 @@
 //! Waits until members are healthy, and reports what it waits for.
 
 use super::{RecoveryRun, RunError, RunEvent};
-use crate::{
-    agent::{AgentAnswer, AgentQuestion},
-    steps::RunStep,
-};
+use crate::agent::{AgentAnswer, AgentQuestion, ExitQuestion};
 use futures::future::join_all;
 use hosts::{
     facts,
@@ -21,17 +18,16 @@ pub(super) const WAIT_SECONDS: u64 = 180;
 /// requests fail then.
 pub(super) const ELECTED_SECONDS: u64 = 30;
 /// How often to report what is waited for.
-const WORD_SECONDS: u64 = 10;
+pub(super) const WORD_SECONDS: u64 = 10;
 
 impl RecoveryRun<'_> {
-    /// Asks each member of a step for its state and its hash at `revision`. Members that are not healthy are asked again for a
+    /// Asks each member for its state and its hash at `revision`. Members that are not healthy are asked again for a
     /// while.
     pub(super) async fn hash_when_healthy(
         &self,
-        step: &RunStep,
+        asked: &[&ResolvedHost],
         revision: Option<Revision>,
     ) -> Result<Vec<(String, AgentAnswer)>, RunError> {
-        let asked: Vec<_> = step.hosts.iter().map(|part| &self.fleet.hosts()[part.host]).collect();
         let pods = asked.iter().any(|host| is_pod(host));
         let patience = Duration::from_secs(if pods { POD_SECONDS.into() } else { WAIT_SECONDS });
         let patience = self.fleet.health_timeout.unwrap_or(patience);
@@ -43,8 +39,12 @@ impl RecoveryRun<'_> {
             };
             let question = |host: &ResolvedHost| {
                 let is_asked = asked.iter().any(|asked| asked.label == host.label);
-                let hash =
-                    AgentQuestion { hash_at: revision, ..AgentQuestion::waiting(WORD_SECONDS) };
+                let exit = self.ask_for_exit(host, begun);
+                let hash = AgentQuestion {
+                    hash_at: revision,
+                    exit,
+                    ..AgentQuestion::waiting(WORD_SECONDS)
+                };
                 (is_asked && !is_healthy(&host.label)).then_some(hash)
             };
             for (label, answer) in self.fleet.ask_members(&self.plan.agent, question).await? {
@@ -53,6 +53,7 @@ impl RecoveryRun<'_> {
                     None => answers.push((label, answer)),
                 }
             }
+            answers.iter().try_for_each(|(label, answer)| check_exit(label, answer))?;
             let waits = answers.iter().filter(|(_, answer)| !answer.healthy);
             let waited_for = |label: &str| waits.clone().any(|(waits, _)| waits == label);
             if waits.clone().next().is_none()
@@ -67,6 +68,15 @@ impl RecoveryRun<'_> {
                 (self.fleet.watcher)(RunEvent::Waiting { label, why });
             }
         }
+    }
+
+    /// Selects the exits since shortly before a wait has `begun`. A distribution may restart itself.
+    pub(super) fn ask_for_exit(&self, host: &ResolvedHost, begun: Instant) -> Option<ExitQuestion> {
+        self.plan.platform().is_none().then(|| ExitQuestion {
+            service: host.service.clone(),
+            mark: self.plan.script_frame(host).run_path().join("started"),
+            within: begun.elapsed() + Duration::from_secs(2 * WORD_SECONDS),
+        })
     }
 
     /// Finds members whose etcd uses another data directory than the run has filled. It would be pointless to wait for them.
@@ -92,6 +102,11 @@ impl RecoveryRun<'_> {
         });
         join_all(asking).await.into_iter().flatten().collect()
     }
+}
+
+pub(super) fn check_exit(label: &str, answer: &AgentAnswer) -> Result<(), RunError> {
+    let exited = |cause| Err(RunError::Exited { label: label.to_owned(), cause });
+    answer.exit.clone().map_or(Ok(()), exited)
 }
 
 fn is_pod(host: &ResolvedHost) -> bool {

@@ -1,7 +1,10 @@
 //! Describes the result of a run or a rollback.
 
 use super::replace;
-use crate::{journal::JournalLine, plan::RecoveryPlan, run::RollbackOutcome, setup::FileChange};
+use crate::{
+    journal::JournalLine, plan::RecoveryPlan, run::RollbackOutcome, setup::FileChange,
+    text::merge_hosts,
+};
 use hosts::{
     quote_path,
     service::ServiceScript,
@@ -143,7 +146,7 @@ pub fn list_old_data(plan: &RecoveryPlan) -> String {
             let _ = writeln!(text, "{label}: old files: {}", quote_path(&plan.old_files_dir()));
         }
     }
-    text
+    merge_hosts(&plan.spec, text.split_inclusive('\n').map(str::to_owned)).concat()
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! Writes the plan of a replacement for people.
 
-use super::step_list::{PlanDetail, StepList};
+use super::step_list::StepList;
 use crate::{
     journal::{JournalLine, JournalLineKind},
     plan::RecoveryPlan,
@@ -121,9 +121,8 @@ pub fn describe_membership(plan: &RecoveryPlan, lines: &[JournalLine]) -> Option
 pub(super) fn render_replacement_runbook(
     plan: &RecoveryPlan,
     replace: &MemberReplacement,
-    detail: PlanDetail,
 ) -> String {
-    let mut list = StepList::new(plan, detail);
+    let mut list = StepList::new(plan);
     list.add_section("Before anything is changed");
     list.add_host_check(
         "Check every host and member: the other members must be healthy and have quorum without \
@@ -149,8 +148,7 @@ fn write_line(text: &mut String, key: &str, value: String) {
 #[cfg(test)]
 mod tests {
     use crate::{
-        PlanDetail, list_steps, plan::tests::example_plan, render_runbook,
-        replace::MemberReplacement,
+        list_steps, plan::tests::example_plan, render_runbook, replace::MemberReplacement,
     };
     use etcd_schema::{ClusterId, MemberId};
     use std::process::Command;
@@ -172,11 +170,7 @@ mod tests {
     #[test]
     fn the_runbook_shows_every_command_and_what_cannot_be_taken_back() {
         let now = "2026-11-22T16:00:00Z".parse().unwrap();
-        let short = render_runbook(&replacing(), now, PlanDetail::Steps);
-        for part in ["permanently removed", "on m2 [m2: kube-apiserver]", "with 2 members"] {
-            assert!(short.contains(part), "{part}\nnot in\n{short}");
-        }
-        let text = render_runbook(&replacing(), now, PlanDetail::Commands);
+        let text = render_runbook(&replacing(), now);
         for part in [
             "lost      member m2 (ID ab) will be permanently removed from the cluster",
             "healthy   m1, m3, etcd 3.5.16",

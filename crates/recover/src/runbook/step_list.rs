@@ -1,32 +1,22 @@
-//! The numbered steps of a runbook, with or without their commands.
+//! The numbered steps of a runbook, with their commands.
 
 use crate::{
     plan::RecoveryPlan,
-    steps::{HostCommands, RunStep, StepKind, list_stopped_clients},
+    steps::{HostCommands, RunStep, StepKind},
 };
 use hosts::{spec::ResolvedHost, ssh::ssh_command_line};
 use std::fmt::Write as _;
 
-/// How much of each step a runbook shows.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PlanDetail {
-    /// One line, with the hosts and the clients that are stopped.
-    Steps,
-    /// Every command for every host.
-    Commands,
-}
-
 pub(super) struct StepList<'a> {
     plan: &'a RecoveryPlan,
     hosts: Vec<ResolvedHost>,
-    detail: PlanDetail,
     number: usize,
     text: String,
 }
 
 impl<'a> StepList<'a> {
-    pub(super) fn new(plan: &'a RecoveryPlan, detail: PlanDetail) -> Self {
-        Self { plan, hosts: plan.hosts(), detail, number: 0, text: String::new() }
+    pub(super) fn new(plan: &'a RecoveryPlan) -> Self {
+        Self { plan, hosts: plan.hosts(), number: 0, text: String::new() }
     }
 
     pub(super) fn add_section(&mut self, title: &str) {
@@ -35,31 +25,18 @@ impl<'a> StepList<'a> {
 
     pub(super) fn add_heading(&mut self, title: &str) {
         self.number += 1;
-        let _ = match self.detail {
-            PlanDetail::Steps => writeln!(self.text, "{:>3}. {title}", self.number),
-            PlanDetail::Commands => writeln!(self.text, "\n{}. {title}", self.number),
-        };
+        let _ = writeln!(self.text, "\n{}. {title}", self.number);
     }
 
     pub(super) fn add_host_check(&mut self, title: &str) {
         self.add_heading(title);
-        if self.detail == PlanDetail::Commands {
-            for host in &self.hosts {
-                let _ = writeln!(self.text, "   {}: {} true", host.label, ssh_command_line(host));
-            }
+        for host in &self.hosts {
+            let _ = writeln!(self.text, "   {}: {} true", host.label, ssh_command_line(host));
         }
     }
 
     pub(super) fn add_step(&mut self, step: &RunStep) {
         let groups = self.group_hosts(step);
-        if self.detail == PlanDetail::Steps {
-            let groups = groups.into_iter().map(|(labels, shown)| match shown.is_empty() {
-                true => labels,
-                false => format!("{labels}: {shown}"),
-            });
-            self.add_heading(&format!("{} [{}]", step.title, Vec::from_iter(groups).join("; ")));
-            return;
-        }
         self.add_heading(&step.title);
         for (labels, shown) in groups {
             let _ = writeln!(self.text, "   on {labels}:");
@@ -71,15 +48,12 @@ impl<'a> StepList<'a> {
 
     /// Ends the list with the rollback command. `limits` is empty, or complete lines about it.
     pub(super) fn finish(self, limits: &str) -> String {
-        let Self { plan, hosts, detail, text, .. } = self;
+        let Self { plan, hosts, text, .. } = self;
         let run = &plan.run;
-        let last = match detail {
-            PlanDetail::Steps => "To see every command for every host, add --verbose.".to_owned(),
-            PlanDetail::Commands => format!(
-                "$RUN is the run's directory on the host: {}/recover/{run}/MEMBER",
-                hosts.first().map(|host| host.state_dir.display().to_string()).unwrap_or_default()
-            ),
-        };
+        let last = format!(
+            "$RUN is the run's directory on the host: {}/recover/{run}/MEMBER",
+            hosts.first().map(|host| host.state_dir.display().to_string()).unwrap_or_default()
+        );
         format!(
             "{text}\nTo roll back at any time before `lifeboat recover commit {run}`: lifeboat \
              recover rollback {run}\n{limits}{last}\n"
@@ -92,14 +66,8 @@ impl<'a> StepList<'a> {
         let mut groups: Vec<(String, String)> = Vec::new();
         for part in &step.hosts {
             let (plan, host) = (self.plan, &self.hosts[part.host]);
-            let shown = match self.detail {
-                PlanDetail::Steps if step.id == "stop-clients" => {
-                    list_stopped_clients(plan, host).join(", ")
-                }
-                PlanDetail::Steps => String::new(),
-                PlanDetail::Commands => shown_commands(plan, step, part)
-                    .replace(&plan.script_frame(host).run_dir(), "$RUN"),
-            };
+            let shown = shown_commands(plan, step, part)
+                .replace(&plan.script_frame(host).run_dir(), "$RUN");
             match groups.iter_mut().find(|(_, known)| *known == shown) {
                 Some((labels, _)) => labels.push_str(&format!(", {}", host.label)),
                 None => groups.push((host.label.clone(), shown)),

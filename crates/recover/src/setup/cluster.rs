@@ -68,7 +68,7 @@ impl DiscoveredCluster {
     }
 
     /// Corrects a survey for the files that will be installed.
-    pub fn anticipate(&self, survey: &mut ClusterSurvey) {
+    pub(crate) fn anticipate(&self, survey: &mut ClusterSurvey) {
         for host in self.spec.resolve_hosts() {
             if let Some((setup, facts)) =
                 self.setups.get(&host.label).zip(survey.facts.get_mut(&host.label))
@@ -110,8 +110,16 @@ impl DiscoveryRequest<'_> {
         let replaced = try_join_all(remotes.iter().zip(&reports).map(replace)).await?;
         let addresses: Addresses =
             replaced.iter().flatten().flat_map(|(it, _)| it.addresses.clone()).collect();
+        let is_alone = names.len() == 1 && known.as_ref().is_some_and(|it| it.members.len() == 1);
         let prepare = |((remote, report), replaced)| {
-            PreparedHost::new(self, stored.as_ref(), remote, report, (replaced, &addresses))
+            PreparedHost::new(
+                self,
+                stored.as_ref(),
+                remote,
+                report,
+                (replaced, &addresses),
+                is_alone,
+            )
         };
         let mut hosts =
             try_join_all(remotes.iter().zip(reports).zip(replaced).map(prepare)).await?;
@@ -130,10 +138,9 @@ impl DiscoveryRequest<'_> {
             host.setup.platform.as_ref().map(|it| (!has_files && !it.has_data, it.join.is_some()))
         });
 
-        let is_only_member = known.as_ref().is_some_and(|known| known.members.len() == 1);
         let (mut spec, mut findings) = self.describe(&hosts, known);
         for (host, spec) in hosts.iter_mut().zip(&mut spec.hosts) {
-            host.complete(spec, is_only_member && names.len() == 1);
+            host.complete(spec, is_alone);
         }
         if findings.is_empty() {
             findings.extend(spec.find_problems().iter().map(ToString::to_string));
@@ -226,7 +233,8 @@ impl DiscoveryRequest<'_> {
         for host in hosts.iter_mut().filter(|it| it.setup.files_from.is_none() && !self.from_member)
         {
             host.warnings.push(format!(
-                "no backup has the files of {}; it must already have the cluster's settings and keys", host.report.host
+                "{}: no backup has its files; it must already have the cluster's settings and keys",
+                host.report.host
             ));
         }
         Ok(())

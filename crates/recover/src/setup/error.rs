@@ -66,8 +66,7 @@ impl Explain for DiscoveryError {
     fn advice(&self) -> Advice {
         match self {
             Self::Unreachable { .. } => advise!(
-                "check SSH access as root or with sudo; the key of a new host must be in \
-                 known_hosts"
+                "SSH needs root or a user with passwordless sudo, and each host's key in known_hosts"
             ),
             Self::Incomplete { .. } => advise!("describe the hosts in a cluster file"),
             Self::Procedure(_) => advise!("follow the printed procedure; nothing was changed"),

@@ -7,7 +7,7 @@ use super::{
     replacement::{Addresses, Replacement},
 };
 use hosts::{
-    discover::{FileOverlay, HostReport, visit_host},
+    discover::{FileOverlay, HostReport, StartRisks, visit_host},
     quote, quote_path,
     shell::wrap_in_main,
     spec::{ClientCertificates, HostSpec},
@@ -16,6 +16,7 @@ use hosts::{
 };
 use repository::{Manifest, listing::Listing};
 use settings::{ClusterSettings, DEFAULT_FILE, Settings};
+use source::RepositoryPoint;
 use std::path::{Path, PathBuf};
 
 /// A member that a host replaces, and its backups with files.
@@ -37,18 +38,35 @@ pub(super) struct PreparedHost {
 ///
 /// Files contain the host's address, so they go only to a host that has it. Without a recorded
 /// address, the name decides, unless the cluster has no other host.
-fn list_own<'l>(listing: &'l Listing, base: &Manifest, host: &HostReport) -> Vec<&'l Manifest> {
+fn list_own<'l>(
+    listing: &'l Listing,
+    base: &Manifest,
+    host: &HostReport,
+    is_alone: bool,
+) -> Vec<&'l Manifest> {
     let has_name = |it: &Manifest| it.host.as_ref() == Some(&host.hostname);
     let has_address = |it: &Manifest| it.files_address().map(|it| host.addresses.contains(&it));
     let is_absolute =
         |it: &Manifest| it.include.iter().flat_map(|it| &it.paths).all(|it| it.starts_with('/'));
     let rules: [&dyn Fn(&Manifest) -> bool; 3] = [
         &|it| it.files_host().is_some() && has_name(it) && has_address(it) != Some(false),
-        &|it| it.files_host().is_some() && has_address(it).unwrap_or(it.etcd.members.len() == 1),
+        &|it| {
+            it.files_host().is_some()
+                && has_address(it).unwrap_or(is_alone && it.etcd.members.len() == 1)
+        },
         &|it| it.files_host().is_none() && has_name(it) && is_absolute(it),
     ];
     let mut lists = rules.into_iter().map(|rule| listing.list_nearest_files(base, rule));
     lists.find(|list| !list.is_empty()).unwrap_or_default()
+}
+
+/// Drops the backups before the last one that started up to the point. That one can have finished
+/// after the point's base.
+fn skip_to_point<'l>(mut backups: Vec<&'l Manifest>, point: &RepositoryPoint) -> Vec<&'l Manifest> {
+    let (chosen, base) = (&point.chosen, &point.chosen.backup.manifest);
+    let time = chosen.replay.as_ref().map_or(base.finished, |it| it.until.max(base.finished));
+    let precedes = |it: &&Manifest| it.started <= time && it.etcd.revision <= chosen.revision();
+    backups.split_off(backups.iter().rposition(precedes).unwrap_or(0))
 }
 
 impl PreparedHost {
@@ -58,6 +76,7 @@ impl PreparedHost {
         remote: &RemoteHost,
         report: HostReport,
         (replaced, addresses): (Option<ReplacedMember<'_>>, &Addresses),
+        is_alone: bool,
     ) -> Result<Self, DiscoveryError> {
         let (setup, overlay, warnings, lacking) = Default::default();
         let mut host = Self { report, setup, overlay, warnings, lacking, connection: None };
@@ -66,10 +85,13 @@ impl PreparedHost {
             let base = &point.chosen.backup.manifest;
             let (replaces, own) = match replaced {
                 Some((replacement, files)) => (Some(replacement), files),
-                None => (None, list_own(&stored.listing, base, &host.report)),
+                None => (None, list_own(&stored.listing, base, &host.report, is_alone)),
             };
+            let own = skip_to_point(own, point);
             (host.setup.replaces, host.setup.addresses) = (replaces, addresses.clone());
-            let of_point = stored.listing.list_nearest_files(base, &|_| true).first().copied();
+            let of_point = skip_to_point(stored.listing.list_nearest_files(base, &|_| true), point)
+                .first()
+                .copied();
             let with_keys = own.iter().find(|it| it.has_keys_of(of_point.unwrap_or(base)));
             if with_keys.is_none() && !own.is_empty() {
                 host.warnings.push(format!(
@@ -110,7 +132,16 @@ impl PreparedHost {
             self.setup.etcd_version = self.report.etcd.as_ref().and_then(|it| it.version.clone());
             return Ok(());
         }
-        let report = visit_host(remote, &self.overlay).await;
+        let mut report = visit_host(remote, &self.overlay).await;
+        // Otherwise, each attempt would reinstall the setting that the user was told to remove.
+        if report.etcd.as_ref().is_some_and(|etcd| StartRisks::of(etcd).forced_by.is_some()) {
+            self.overlay.0.retain(|path, text| {
+                let is_forced = text.to_lowercase().replace('_', "-").contains("force-new-cluster");
+                let differs = self.setup.files.get(Path::new(path)) == Some(&FileChange::Replace);
+                !(is_forced && differs && self.setup.files.remove(Path::new(path)).is_some())
+            });
+            report = visit_host(remote, &self.overlay).await;
+        }
         // A member's data is newer than any backup, and so are the files of the surviving hosts.
         let peer_urls = |it: &HostReport| it.etcd.as_ref().map(|etcd| etcd.config.peer_urls());
         let has_survived = match report.installations.is_empty() {
@@ -123,6 +154,9 @@ impl PreparedHost {
         }
         self.report = report;
         if let Some(etcd) = &self.report.etcd {
+            let mut risks = StartRisks::of(etcd);
+            risks.program.take_if(|it| self.setup.files.contains_key(it));
+            self.setup.start_risks = Some(risks);
             self.setup.etcd_version.clone_from(&etcd.version);
             self.setup.owners.extend(
                 etcd.files.iter().filter_map(|file| Some((file.clone(), etcd.unit_user.clone()?))),
@@ -255,8 +289,7 @@ async fn compare_files(
     if answer.lines().count() < archive.0.len() {
         return Err(remote.unexpected_answer(&answer).into());
     }
-    // From the end, because a login script may have printed something first.
-    for (path, word) in archive.0.keys().cloned().rev().zip(answer.lines().rev()) {
+    for (path, word) in archive.0.keys().cloned().zip(answer.lines()) {
         match word {
             "directory" => _ = setup.files.insert(path, FileChange::Directory),
             "add" => _ = setup.files.insert(path, FileChange::Add),

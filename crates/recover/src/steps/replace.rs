@@ -26,7 +26,8 @@ pub(super) fn list_replacement_steps(
         };
         new_step(step_id_of_change(change), &title, StepKind::Member(change), [part].into_iter())
     };
-    let etcdctl = asked.etcdctl_command();
+    let etcdctl =
+        asked.etcdctl_command(replace.through.iter().find_map(|it| replace.peers.get(it)));
     let urls = lost.host.member.as_ref().map(|member| member.peer_urls.join(","));
     let as_learner = if replace.learner { " --learner" } else { "" };
 

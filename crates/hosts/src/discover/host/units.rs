@@ -64,7 +64,10 @@ pub(super) fn scan_units(
                 let detached =
                     launch.image.as_ref().and_then(|_| service_of_detached(&unit, files));
                 let service = detached.or(etcd.service.clone());
-                scan.etcds.push(HostEtcd { wrapped, unit_user, service, ..etcd });
+                let name = launch.command.first().filter(|_| launch.image.is_none() && !wrapped);
+                let path = name.filter(|it| it.starts_with('/') && !it.contains('$'));
+                let program = path.and_then(|it| launch.path_on_host(it));
+                scan.etcds.push(HostEtcd { wrapped, unit_user, service, program, ..etcd });
             }
             Err(error) => report.report_unreadable(&error),
         }

@@ -189,7 +189,6 @@ cures! {
         Case { fault: "stop; at 1 member remove $(id_of 3); start", ..THREE };
     all emptied_member_started_alone: OtherCluster => Case {
         fault: "wipe; set_variable INITIAL_CLUSTER m3=http://$address:2380; start; serves",
-        placeholder: Some("HOST,HOST,HOST"),
         ..THREE
     };
     all majority_started_empty: OtherCluster => Case {

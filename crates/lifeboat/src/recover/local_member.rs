@@ -1,0 +1,153 @@
+//! Describes this host's member for a `recover replace` without a cluster file.
+
+use super::discover::DiscoverArgs;
+use crate::{
+    backups::{RepositoryArgs, load_settings, require_cluster_name},
+    context::{CommandContext, block_on},
+    report::{Exit, Failure},
+};
+use etcd_live::ConnectOptions;
+use hosts::{
+    platform::{Platform, replace_advice},
+    spec::{ClusterName, ClusterSpec, SshSettings},
+};
+use recover::{DiscoveryError, DiscoveryRequest, PeerHints, RunState, RunStore};
+use settings::ClusterSettings;
+use std::{collections::BTreeMap, time::Duration};
+
+/// The backups only help to find and check the cluster, so a slow store is not waited for.
+const STORE_TIMEOUT: Duration = Duration::from_secs(10);
+
+pub(super) struct LocalMember {
+    pub(super) name: String,
+    pub(super) spec: ClusterSpec,
+    /// The user and the password from the command line.
+    pub(super) login: Option<(String, String)>,
+    repository: RepositoryArgs,
+}
+
+impl LocalMember {
+    pub(super) fn find(
+        context: &CommandContext,
+        repository: &RepositoryArgs,
+        discover: &DiscoverArgs,
+        runs: &RunStore,
+    ) -> Result<Self, Failure> {
+        let config = load_settings(repository.config.as_deref())?;
+        let given = discover.cluster.as_deref().map(str::parse).transpose()?;
+        let cluster = match require_cluster_name(given.as_ref(), config.as_ref()) {
+            Err(_) if config.is_none() => "etcd".parse()?,
+            cluster => cluster?,
+        };
+        let configured = config.as_ref().and_then(|config| config.cluster(&cluster));
+        // An earlier replacement may have moved the manifests, so that discovery cannot see them.
+        let earlier = runs.find_run(discover.cluster.as_deref()).ok();
+        let earlier = earlier.and_then(|(plan, journal)| {
+            Some((journal.run_state().ok()?, plan.replace?.member, plan.spec))
+        });
+        let (name, mut spec) = match earlier {
+            Some((RunState::Unfinished | RunState::RollingBack, name, spec)) => (name, spec),
+            Some((RunState::RolledBack, name, spec)) if spec.hosts.len() == 1 => {
+                discover_member(cluster.as_str()).unwrap_or((name, spec))
+            }
+            _ => discover_member(cluster.as_str())?,
+        };
+        let options = context.connection.connect_options()?;
+        if spec.hosts.len() == 1 {
+            apply_credentials(&mut spec, configured, &options);
+        }
+        let repo =
+            configured.and_then(ClusterSettings::recovery_repository).map(|it| it.to_string());
+        let repository =
+            RepositoryArgs { repo: repository.repo.clone().or(repo), ..repository.clone() };
+        Ok(Self { name, spec, login: to_login(&options), repository })
+    }
+
+    pub(super) async fn read_hints(&self, context: &CommandContext) -> Result<PeerHints, Failure> {
+        let mut hints = PeerHints::default();
+        if context.connection.names_endpoints() {
+            hints.endpoints.extend(context.connection.endpoints()?.iter().map(ToString::to_string));
+        }
+        if self.repository.is_given() {
+            let listing = async {
+                self.repository
+                    .open()
+                    .await
+                    .ok()?
+                    .backups(&self.spec.cluster.parse().ok()?)
+                    .await
+                    .ok()
+            };
+            hints.listing = tokio::time::timeout(STORE_TIMEOUT, listing).await.ok().flatten();
+            if hints.listing.is_none() {
+                stderr_line!(
+                    "warning: cannot read the backups, so the cluster is not compared with them"
+                );
+            }
+        }
+        Ok(hints)
+    }
+}
+
+pub(super) fn to_login(options: &ConnectOptions) -> Option<(String, String)> {
+    options.credentials.as_ref().map(|it| (it.user.clone(), it.password.reveal().to_owned()))
+}
+
+fn discover_member(cluster: &str) -> Result<(String, ClusterSpec), Failure> {
+    let invalid = |error| Failure::new(Exit::Usage, format!("{error}"), "pass --cluster");
+    let request = DiscoveryRequest {
+        cluster: cluster.parse::<ClusterName>().map_err(invalid)?,
+        backup: None,
+        point: None,
+        hosts: vec!["localhost".to_owned()],
+        replaces: BTreeMap::new(),
+        ssh: SshSettings { local: Some(true), ..SshSettings::default() },
+        from_member: true,
+        has_password: false,
+    };
+    let refuse = |platform: Platform| {
+        let message = format!("{} manages the members of this etcd", platform.name());
+        Failure::new(Exit::Refused, message, replace_advice(platform))
+    };
+    let found = block_on(async { Ok(request.discover().await) })?.map_err(|error| match error {
+        DiscoveryError::Procedure(platform) => refuse(platform),
+        DiscoveryError::Incomplete { .. } => {
+            let help = "if this is the member's host, and it has lost etcd's files, first run \
+                        `sudo -E sh recovery-sheet.txt files`\nhelp: otherwise, name a cluster \
+                        file and a member; see docs/recover/replace-a-member.md";
+            Failure { help: Some(help.to_owned()), ..error.into() }
+        }
+        DiscoveryError::Unreachable { .. } => {
+            Failure { help: Some("run the command as root".to_owned()), ..error.into() }
+        }
+        error => error.into(),
+    })?;
+    match found.platform() {
+        Some(platform) => Err(refuse(platform)),
+        None => Ok((found.spec.resolve_hosts().remove(0).label, found.spec)),
+    }
+}
+
+/// Flags take precedence over the config file, and that over the discovered certificates.
+fn apply_credentials(
+    spec: &mut ClusterSpec,
+    config: Option<&ClusterSettings>,
+    flags: &ConnectOptions,
+) {
+    let mut tls = spec.resolve_hosts().remove(0).certificates;
+    let etcd = &mut spec.hosts[0].etcd;
+    if let Some(it) = config.filter(|it| it.password_file.as_ref().is_some_and(|it| it.exists())) {
+        (etcd.user, etcd.password_file) = (it.user.clone(), it.password_file.clone());
+    }
+    let configured =
+        config.map(|it| (it.tls.ca.clone(), it.tls.cert.clone().zip(it.tls.key.clone())));
+    let given = (flags.tls.ca.clone(), flags.tls.identity.clone().map(|it| (it.cert, it.key)));
+    let absolute = |path| std::path::absolute(path).ok();
+    for (ca, identity) in configured.into_iter().chain([given]) {
+        tls.ca = ca.and_then(absolute).or(tls.ca);
+        if let Some((cert, key)) = identity {
+            (tls.cert, tls.key) = (absolute(cert), absolute(key));
+        }
+    }
+    etcd.certificates = Some(tls);
+}

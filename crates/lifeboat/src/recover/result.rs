@@ -1,0 +1,100 @@
+//! Prints the end of a run: what is left to do, and then the result.
+
+use super::{next_commands::NextCommands, workloads::print_remaining_work};
+use crate::{interrupt::Interrupt, output, report::Failure, stderr::clear_live_table};
+use hosts::{discover::remote_host_of_url, platform::replace_advice, quote};
+use recover::{
+    AgentAnswer, BuiltData, MemberReplacement, RecoveryPlan, RecoveryRun, VerifiedCluster,
+    list_old_data,
+};
+use std::time::Duration;
+
+pub(super) fn print_recovery(
+    run: &RecoveryRun<'_>,
+    built: &BuiltData,
+    verified: &VerifiedCluster,
+    elapsed: Duration,
+    next: &NextCommands,
+    interrupt: &Interrupt,
+) -> Result<(), Failure> {
+    let (plan, cluster) = (run.plan, &run.plan.spec.cluster);
+    clear_live_table();
+    output::print_result(&list_old_data(plan))?;
+    if plan.files_only {
+        return output::print_result(&format!(
+            "If other members have quorum, run: lifeboat recover replace\n\
+             Then resume the backups: lifeboat init --identity key.txt\n\
+             Otherwise, run the sheet without `files`.\n\
+             {cluster}: the files are installed, and etcd cannot start until it is recovered\n"
+        ));
+    }
+    stderr_line!("recovered {cluster} in {:.1} s", elapsed.as_secs_f64());
+    let (rollback, commit) = (next.rollback(&plan.run), next.commit(&plan.run));
+    stderr_line!("help: `{rollback}` restores the old data, until you run `{commit}`");
+    print_remaining_work(run, built, interrupt);
+    if !plan.absent_hosts.is_empty() {
+        let hosts = plan.absent_hosts.join(", then on ");
+        stderr_line!("help: to add the other members, on {hosts}, {}", suggest_rejoining(plan));
+    }
+    for warning in &verified.warnings {
+        stderr_line!("warning: {warning}");
+    }
+    if verified.is_protected.is_none() && !plan.setups.is_empty() {
+        stderr_line!(
+            "note: no host is set up to back up {cluster} automatically; see `lifeboat init --help`"
+        );
+    }
+    let members = match verified.answers.len() {
+        0 => "etcd responds".to_owned(),
+        1 => "1 member healthy".to_owned(),
+        several => format!("{several} members healthy"),
+    };
+    let source = if plan.rescue.is_some() { "the snapshot" } else { "the backup" };
+    let comparison = match verified.not_compared {
+        Some(cause) => format!("not compared with {source} because {cause}"),
+        None => format!("HashKV {} on all members, matching {source}", verified.hashes.hash_kv),
+    };
+    let mut text = format!("{cluster}: {members}, revision {}, {comparison}\n", built.revision);
+    text.extend(verified.is_protected.map(|is_protected| {
+        format!("{}: {cluster}\n", if is_protected { "Protected" } else { "NOT PROTECTED" })
+    }));
+    output::print_result(&text)
+}
+
+/// The endpoint is named, because an emptied member may serve another cluster meanwhile.
+fn suggest_rejoining(plan: &RecoveryPlan) -> String {
+    if let Some(platform) = plan.platform() {
+        return replace_advice(platform).to_owned();
+    }
+    let mut urls = plan.hosts().into_iter().flat_map(|it| it.member).flat_map(|it| it.client_urls);
+    let url = urls.find(|url| remote_host_of_url(url).is_some());
+    let flag = url.map(|url| format!(" --endpoints {}", quote(&url))).unwrap_or_default();
+    format!("run as root: `lifeboat recover replace{flag}`")
+}
+
+pub(super) fn print_replacement(
+    plan: &RecoveryPlan,
+    replacement: &MemberReplacement,
+    answers: &[(String, AgentAnswer)],
+    elapsed: Duration,
+    next: &NextCommands,
+) -> Result<(), Failure> {
+    clear_live_table();
+    output::print_result(&list_old_data(plan))?;
+    stderr_line!("replaced {} in {:.1} s", replacement.member, elapsed.as_secs_f64());
+    let (rollback, commit) = (next.rollback(&plan.run), next.commit(&plan.run));
+    stderr_line!("help: `{commit}` commits the run; `{rollback}` removes the new member");
+    for name in replacement.lost_too.keys() {
+        stderr_line!("warning: {name} is also lost: `{}` replaces it", next.replace(name));
+    }
+    if replacement.stays_learner_on_disk() {
+        stderr_line!("warning: {}", recover::LEARNER_ON_DISK);
+    }
+    output::print_result(&format!(
+        "{}: {} members healthy, no learners, revision {}, HashKV {} on all members\n",
+        plan.spec.cluster,
+        answers.len(),
+        answers.iter().map(|(_, answer)| answer.revision).max().unwrap_or_default(),
+        answers.iter().find_map(|(_, answer)| answer.hash).unwrap_or_default(),
+    ))
+}

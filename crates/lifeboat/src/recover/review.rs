@@ -1,0 +1,168 @@
+//! Prints a plan and its warnings, and turns a refusal into an error with the next command.
+
+use super::{
+    args::ClusterArgs,
+    next_commands::{NextCommands, write_replace_command},
+    rescue::explain_member_data,
+};
+use crate::{
+    output,
+    report::{Exit, Failure},
+    stderr::clear_live_table,
+};
+use hosts::{platform::replace_advice, quote};
+use jiff::Timestamp;
+use recover::{
+    ClusterInUse, DENIED, HostSetup, PlanError, PlanFacts, PlanRequest, RecoveryPlan, Refusal,
+    Review, RunError, plan_run, render_brief, render_runbook, render_shell_script, render_summary,
+};
+
+/// How a plan is printed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Layout {
+    Brief,
+    Verbose,
+    Script,
+}
+
+impl Layout {
+    pub(super) fn new(verbose: bool) -> Self {
+        if verbose { Self::Verbose } else { Self::Brief }
+    }
+}
+
+pub(super) fn make_plan(
+    request: &PlanRequest,
+    facts: &PlanFacts,
+) -> Result<(RecoveryPlan, Review), Failure> {
+    plan_run(request, facts).map_err(|error| match error {
+        PlanError::MemberData(error) => explain_member_data(error, facts.backup.is_some()),
+        PlanError::Replace(error) => RunError::from(error).into(),
+    })
+}
+
+impl ClusterArgs {
+    /// Prints the result of a dry run. A cluster that serves does not fail it.
+    pub(super) fn print_dry_run(
+        &self,
+        plan: &RecoveryPlan,
+        review: &Review,
+        layout: Layout,
+    ) -> Result<(), Failure> {
+        clear_live_table();
+        let mut refusals = review.refusals.iter().peekable();
+        if let Some(in_use) = refusals.next_if(|it| matches!(it, Refusal::InUse(_))) {
+            let help = self.explain_refusal(plan, in_use).help.unwrap_or_default();
+            stderr_line!(
+                "warning: {in_use}; `lifeboat recover run` refuses to replace it\nhelp: {help}"
+            );
+        }
+        let refusal = refusals.next();
+        output::print_result(&match layout {
+            Layout::Brief => self.render_brief(plan, refusal),
+            Layout::Verbose => render_runbook(plan, Timestamp::now()),
+            Layout::Script => render_shell_script(plan, Timestamp::now()),
+        })?;
+        print_remarks(review);
+        refusal.map_or(Ok(()), |refusal| Err(self.explain_refusal(plan, refusal)))
+    }
+
+    /// Prints the plan that the user is about to confirm, or fails with its first refusal.
+    pub(super) fn print_before_run(
+        &self,
+        plan: &RecoveryPlan,
+        review: &Review,
+        verbose: bool,
+    ) -> Result<(), Failure> {
+        match review.refusals.first() {
+            Some(refusal) => return Err(self.explain_refusal(plan, refusal)),
+            None if verbose => stderr_text!("{}", render_summary(plan, Timestamp::now())),
+            None => stderr_text!("{}", self.render_brief(plan, None)),
+        }
+        print_remarks(review);
+        Ok(())
+    }
+
+    fn render_brief(&self, plan: &RecoveryPlan, refusal: Option<&Refusal>) -> String {
+        // The run after a dry run has another ID.
+        let rollback = NextCommands::for_cluster(self).rollback(&plan.spec.cluster);
+        render_brief(plan, refusal, &rollback, Timestamp::now())
+    }
+
+    fn explain_refusal(&self, plan: &RecoveryPlan, refusal: &Refusal) -> Failure {
+        let (next, mut message) = (NextCommands::for_cluster(self), refusal.to_string());
+        let help = match refusal {
+            Refusal::InUse(in_use) => advise_on_use(plan, in_use, &next),
+            Refusal::Split { hosts, is_confirmed, platform, .. } => {
+                let is_moved = plan.setups.values().any(HostSetup::is_replacement);
+                let cure = match platform {
+                    _ if is_moved => "add the new host with `kubeadm join --control-plane` or \
+                                      `etcdctl member add`"
+                        .to_owned(),
+                    Some(platform) => replace_advice(*platform).to_owned(),
+                    None => suggest_replacement(plan, hosts),
+                };
+                let hosts = quote(&hosts.join(","));
+                let mut help = format!(
+                    "replace the lost member instead, which loses no writes: {cure}\nhelp: if their \
+                     data is wrong, first stop etcd on {hosts}, or add them to --discover or the \
+                     cluster file"
+                );
+                if is_moved || !is_confirmed {
+                    help += "\nhelp: if another cluster now uses these addresses, pass --unrelated-hosts ";
+                    help += &hosts;
+                }
+                help
+            }
+            Refusal::Hosts { held, problems } => {
+                let runs = self.runs.open_store().ok();
+                let state = |run| runs.as_ref()?.open_run(run).ok()?.1.run_state().ok();
+                let held = held.iter().map(|it| next.describe_held_hosts(it, state(&it.claim.run)));
+                message.push(':');
+                message.extend(held.chain(problems.clone()).map(|line| format!("\n  {line}")));
+                "fix the listed problems, then run the same command again".to_owned()
+            }
+        };
+        Failure::new(Exit::Refused, message, help)
+    }
+}
+
+fn print_remarks(review: &Review) {
+    for (kind, lines) in [("warning", &review.warnings), ("note", &review.notes)] {
+        lines.iter().for_each(|line| stderr_line!("{kind}: {line}"));
+    }
+}
+
+fn advise_on_use(plan: &RecoveryPlan, in_use: &ClusterInUse, next: &NextCommands) -> String {
+    match in_use {
+        ClusterInUse::Serving(cluster) => {
+            let cure = next.suggest_cure(cluster).map(|cure| format!("{cure}\nhelp: "));
+            cure.unwrap_or_default()
+                + "to discard all writes since the backup, pass --allow-healthy"
+        }
+        // By the next attempt, `latest` may be a backup of another cluster.
+        ClusterInUse::Doubtful { .. } => format!(
+            "this may be the backup's cluster, reinitialised, or a different cluster that is in \
+             use; to replace it with the backup, pass --allow-healthy{}",
+            plan.backup.to_fixed_point().map(|point| format!(" --at {point}")).unwrap_or_default()
+        ),
+        ClusterInUse::Unresponsive { .. } => format!(
+            "it may be serving clients; to replace it, stop it first{}",
+            if plan.rescue.is_some() { "" } else { ", or pass --allow-healthy" }
+        ),
+        _ => format!("{DENIED}; to continue anyway, pass --allow-healthy"),
+    }
+}
+
+/// The command that lets the plan's members join those on the `others`.
+fn suggest_replacement(plan: &RecoveryPlan, others: &[String]) -> String {
+    let mut all = Vec::from_iter(plan.spec.hosts.iter().map(|it| &it.host).chain(others).cloned());
+    all.dedup();
+    let members = plan.spec.hosts.iter().filter_map(|host| Some(&*host.member.as_ref()?.name));
+    write_replace_command(
+        &plan.spec,
+        &plan.setups,
+        &Vec::from_iter(members),
+        &quote(&all.join(",")),
+    )
+}

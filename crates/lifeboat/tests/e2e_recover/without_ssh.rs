@@ -1,0 +1,79 @@
+//! Recoveries on hosts that cannot log in to each other.
+
+use crate::e2e_recover::{init::install, sheet::Site};
+use testbed::{Etcd, EtcdOnHosts, Host, Hosts, Run, Security};
+
+const WIPE: &str = "systemctl stop etcd && rm -r /var/lib/etcd/m?/*";
+
+/// Runs the first command in backticks that has these words.
+#[track_caller]
+fn follow(host: &Host, printed: &Run, words: &str) -> Run {
+    let command = printed.stderr.split('`').skip(1).step_by(2).find(|it| it.contains(words));
+    let run = host.try_ssh(&format!("{} --yes", command.expect(&printed.stderr)));
+    println!("{run}");
+    run.ok()
+}
+
+#[test]
+fn printed_commands_recover_one_member_and_then_all() {
+    let hosts = Hosts::start(3);
+    let cluster = EtcdOnHosts::builder(Etcd::V3_6).start(&hosts);
+    let site = Site::protect(hosts, "");
+    let [first, second, third] = &site.hosts[..] else { panic!() };
+    cluster.client().put("key", "kept");
+    third.ssh(WIPE);
+    let failed = third.try_ssh("lifeboat recover run").code_is(4).stderr_has(&["--ssh-user"]);
+    assert!(follow(third, &failed, "recover replace").stdout.contains("3 members healthy"));
+    third.try_ssh("lifeboat recover replace --yes").code_is(5).stderr_has(&["m3 is healthy"]);
+
+    first.ssh("lifeboat backup --wait 5m");
+    site.on_all(WIPE);
+    second.try_ssh("lifeboat recover replace").code_is(5).stderr_has(&["lifeboat recover run"]);
+    let recovered = follow(second, &failed, "--discover");
+    let plan = recovered.stderr.lines().take_while(|line| !line.starts_with("built for"));
+    assert!(plan.count() <= 15, "{recovered}");
+    follow(third, &recovered, "recover replace");
+    // As on kubeadm's first node, only the backups name the other members.
+    first.ssh("sed -Ei '/INITIAL_CLUSTER=/s/,[^\"]*//' /etc/default/etcd && systemctl start etcd");
+    assert!(first.ssh("lifeboat recover replace --yes").stdout.contains("3 members healthy"));
+    assert_eq!(cluster.client().try_etcdctl_at(0, ["get", "key"]).ok().stdout, "key\nkept\n");
+}
+
+#[test]
+fn local_replacement_checks_the_start_and_resumes_with_a_password() {
+    const REPLACE: &str = "mkdir -p /empty && cd /empty && lifeboat recover replace --yes";
+    let hosts = Hosts::start(3);
+    let builder = EtcdOnHosts::builder(Etcd::V3_6).security(Security::Plain).auth("sesame");
+    let cluster = builder.start(&hosts);
+    cluster.client().put("key", "kept");
+    let host = &hosts[2];
+    install(host);
+    host.ssh(&format!("{WIPE} && cp /etc/default/etcd /settings"));
+    host.try_ssh(REPLACE).code_is(5).stderr_has(&["pass --user"]);
+    let replace_with = |settings: &str| {
+        host.ssh(&format!("(cat /settings; printf '%s\\n' {settings}) >/etc/default/etcd"));
+        let run = host.try_ssh(&format!("{REPLACE} --user root:sesame"));
+        assert!(!run.stderr.contains("sesame"), "{run}");
+        run
+    };
+
+    host.ssh(
+        "unit=/etc/systemd/system/etcd.service; cp $unit /unit && \
+              sed -i 's|^ExecStart=|&/missing|' $unit && systemctl daemon-reload",
+    );
+    replace_with("ETCD_FORCE_NEW_CLUSTER=true ETCD_LISTEN_PEER_URLS=http://192.0.2.1:2380")
+        .code_is(5)
+        .stderr_has(&["--force-new-cluster", "listen on 192.0.2.1", "install etcd"]);
+    host.ssh("cp /unit /etc/systemd/system/etcd.service && systemctl daemon-reload");
+    let fail = || {
+        let run = replace_with("ETCD_HEARTBEAT_INTERVAL=40000").code_is(3);
+        run.stderr_has(&["m3: etcd has exited", "--heartbeat-interval"])
+    };
+    fail();
+    let back = host.ssh("lifeboat recover rollback --yes --user root:sesame");
+    assert!(back.stdout.contains("m1, m2 healthy"), "{back}");
+    fail();
+    replace_with("").ok().stderr_has(&["resuming run"]);
+    assert_eq!(cluster.client().try_etcdctl_at(2, ["get", "key"]).ok().stdout, "key\nkept\n");
+    host.ssh("rmdir /empty && ! grep -r sesame ~/.local/state/lifeboat /var/lib/lifeboat/recover");
+}

@@ -1,0 +1,237 @@
+//! Turns a request and the gathered facts into a plan and its refusals. It reads nothing itself, so
+//! a run, a replacement and every dry run decide alike.
+
+use crate::{
+    ChosenSource, ClusterInUse, HeldHosts, LeftOut, MemberDataError, PullSettings, RecoveryPlan,
+    RecoveryRequest, ReplaceError, RescueSource, SplitRisk, agent::AgentAnswer,
+    guard::refuse_cluster_in_use, replace::warn_too_many_learners, text::merge_hosts,
+};
+use hosts::{
+    discover::{StartRisks, host_of_url},
+    platform::Platform,
+    spec::WantedMember,
+};
+
+mod facts;
+mod replacement;
+#[cfg(test)]
+mod tests;
+
+pub use facts::PlanFacts;
+
+/// The kind of run.
+#[derive(Clone, Debug, Default)]
+pub enum Goal {
+    /// Restore the backup.
+    #[default]
+    Backup,
+    /// Restore a member's data.
+    MemberData(WantedMember, RescueSource),
+    /// Install the hosts' files, and leave etcd stopped.
+    Files,
+    /// Replace this member of a cluster that has quorum.
+    Replacement(String),
+}
+
+/// What the user has asked for.
+#[derive(Clone, Debug, Default)]
+pub struct PlanRequest {
+    /// The kind of run.
+    pub goal: Goal,
+    /// Whether data that may be in use can be replaced.
+    pub allows_healthy: bool,
+    /// Former members' hosts that another cluster now uses.
+    pub unrelated_hosts: Vec<String>,
+    /// How far the revision is bumped above the latest known one.
+    pub margin: u64,
+    /// How the hosts fetch the backup, if they do.
+    pub pull: Option<PullSettings>,
+    /// The point and the repository as they were specified.
+    pub source: Option<RecoveryRequest>,
+    /// Whether the CronJobs and Jobs that would repeat are suspended.
+    pub suspends_jobs: bool,
+}
+
+/// Why there is no plan.
+#[derive(Debug, thiserror::Error)]
+pub enum PlanError {
+    /// No member has the requested data.
+    #[error(transparent)]
+    MemberData(#[from] MemberDataError),
+    /// The member cannot be replaced.
+    #[error(transparent)]
+    Replace(#[from] ReplaceError),
+}
+
+/// Why a plan must not run.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum Refusal {
+    /// The cluster serves, or may serve.
+    #[error(transparent)]
+    InUse(ClusterInUse),
+    /// The members that the plan leaves out have quorum.
+    #[error("{message}")]
+    Split {
+        /// The members, and what is known about them.
+        message: String,
+        /// Their hosts.
+        hosts: Vec<String>,
+        /// Whether they have confirmed that they belong to this cluster.
+        is_confirmed: bool,
+        /// The distribution that runs etcd.
+        platform: Option<Platform>,
+    },
+    /// The hosts are not ready.
+    #[error("preflight checks failed; nothing was stopped")]
+    Hosts {
+        /// The hosts that other runs have locked.
+        held: Vec<HeldHosts>,
+        /// All other problems.
+        problems: Vec<String>,
+    },
+}
+
+/// Whether a plan may run, and what the user must know first.
+#[derive(Debug, Default)]
+pub struct Review {
+    /// The most fundamental first. The plan may run if there is none.
+    pub refusals: Vec<Refusal>,
+    /// What may go wrong.
+    pub warnings: Vec<String>,
+    /// What is harmless, but may be unexpected.
+    pub notes: Vec<String>,
+    /// Whether left-out members that cannot be reached may have quorum.
+    pub may_split: bool,
+}
+
+/// Plans a new run.
+///
+/// # Panics
+/// If the goal needs a backup, and the facts have none.
+pub fn plan_run(
+    request: &PlanRequest,
+    facts: &PlanFacts,
+) -> Result<(RecoveryPlan, Review), PlanError> {
+    let (spec, backup) = (&facts.cluster.spec, facts.backup.clone());
+    let (mut survey, mut review) = (facts.survey.clone(), Review::default());
+    facts.cluster.anticipate(&mut survey);
+    review.warnings.extend(warn_too_many_learners(&survey.facts, &survey.answers));
+    review.notes = merge_hosts(spec, survey.compare_with_backup(spec, backup.as_ref()));
+    let restore = |source: ChosenSource| {
+        source.into_plan(spec.clone(), survey.clone(), facts.agent.clone(), request.margin)
+    };
+    let mut plan = match &request.goal {
+        Goal::Replacement(member) => replacement::plan(member, request, facts)?,
+        Goal::MemberData(wanted, how) => {
+            restore(ChosenSource::from_member(spec, &survey, wanted, how.clone(), backup)?)
+        }
+        Goal::Backup | Goal::Files => {
+            restore(ChosenSource::from_backup(backup.expect("the caller has found a backup")))
+        }
+    };
+    plan.disregard_run(facts.outdated.as_deref());
+    (plan.by, plan.setups) = (facts.holder.clone(), facts.cluster.setups.clone());
+    (plan.request, plan.pull) = (request.source.clone(), request.pull.clone());
+    plan.files_only = matches!(request.goal, Goal::Files);
+    plan.kubernetes.suspends_jobs = request.suspends_jobs;
+    if plan.restores_data() {
+        review.check_in_use(&plan, request, &survey.answers);
+        review.check_left_out(&plan, request, &facts.left_out, !survey.answers.is_empty());
+        plan.absent_hosts = facts.left_out.list_absent_hosts();
+        plan.absent_hosts.retain(|host| !request.unrelated_hosts.contains(host));
+    }
+    review.check_hosts(&plan, facts);
+    review.warnings = merge_hosts(spec, review.warnings);
+    Ok((plan, review))
+}
+
+impl RecoveryPlan {
+    /// Whether the run starts a new cluster from a backup or a member's data.
+    pub fn restores_data(&self) -> bool {
+        self.replace.is_none() && !self.files_only
+    }
+}
+
+impl Review {
+    fn check_in_use(
+        &mut self,
+        plan: &RecoveryPlan,
+        request: &PlanRequest,
+        answers: &[(String, AgentAnswer)],
+    ) {
+        let in_use = refuse_cluster_in_use(answers, &plan.backup).err();
+        self.refusals.extend(in_use.filter(|_| !request.allows_healthy).map(Refusal::InUse));
+    }
+
+    fn check_left_out(
+        &mut self,
+        plan: &RecoveryPlan,
+        request: &PlanRequest,
+        found: &LeftOut,
+        is_probed: bool,
+    ) {
+        let Some((risk, list)) = found.judge(&request.unrelated_hosts) else { return };
+        let mut urls = Vec::from_iter(list.members.iter().map(|it| it.peer_urls[0].as_str()));
+        urls.sort_unstable();
+        let state = match risk {
+            SplitRisk::Minority => "that is too few for a quorum; keep etcd stopped there",
+            SplitRisk::Separate => "they run a separate cluster, which is not changed",
+            SplitRisk::Unreached if !is_probed => {
+                "they were not queried, and the run checks that they have no quorum"
+            }
+            SplitRisk::Unreached => {
+                "some or all of them cannot be reached; keep them stopped, or two clusters will \
+                 accept writes"
+            }
+            SplitRisk::Running => "enough of them run for a quorum, so it would split the cluster",
+            SplitRisk::Serving => "they have quorum, so it would split the cluster",
+        };
+        let (members, source) = (urls.join(", "), &list.source);
+        let message = format!("the recovery leaves out {members} (found in {source}): {state}");
+        self.may_split = risk == SplitRisk::Unreached;
+        match risk {
+            SplitRisk::Minority | SplitRisk::Separate => self.notes.push(message),
+            SplitRisk::Unreached => self.warnings.push(message),
+            SplitRisk::Running | SplitRisk::Serving => self.refusals.push(Refusal::Split {
+                message,
+                hosts: urls.into_iter().filter_map(host_of_url).collect(),
+                is_confirmed: risk == SplitRisk::Serving,
+                platform: found.platform.or(plan.platform()),
+            }),
+        }
+    }
+
+    fn check_hosts(&mut self, plan: &RecoveryPlan, facts: &PlanFacts) {
+        let found = plan.run_preflight(std::env::consts::ARCH);
+        let (held, mut problems) = (found.held, found.problems);
+        self.warnings.extend(facts.cluster.warnings.iter().cloned().chain(found.warnings));
+        // A distribution generates etcd's settings when it starts.
+        let starts_etcd = !plan.files_only && plan.platform().is_none();
+        for host in plan.hosts().iter().filter(|host| starts_etcd && plan.gets_new_data(host)) {
+            let label = &host.label;
+            let Some(StartRisks { program, addresses, forced_by }) = facts.start_risks.get(label)
+            else {
+                continue;
+            };
+            problems.extend(
+                program.iter().map(|path| {
+                    format!("{label}: {} does not exist: install etcd", path.display())
+                }),
+            );
+            problems.extend(addresses.iter().map(|address| {
+                format!(
+                    "{label}: etcd is set to listen on {address}, but the host lacks that address"
+                )
+            }));
+            let is_alone =
+                plan.replace.is_none() && plan.quorum() == 1 && plan.absent_hosts.is_empty();
+            let list = if is_alone { &mut self.warnings } else { &mut problems };
+            list.extend(forced_by.iter().map(|origin| {
+                format!("{label}: --force-new-cluster would drop all other members: remove it from {origin}")
+            }));
+        }
+        if !held.is_empty() || !problems.is_empty() {
+            self.refusals.push(Refusal::Hosts { held, problems });
+        }
+    }
+}

@@ -1,0 +1,154 @@
+//! Gathers what the planner needs from the hosts and the members.
+
+use super::{PlanRequest, Review, replacement};
+use crate::{
+    AgentProgram, ChosenBackup, ClusterSurvey, DiscoveredCluster, Fleet, LeftOut,
+    MemberReplacement, PeerHints, RecoveryRun, RunError, RunHolder, RunStore, left_out::PeerSearch,
+};
+use etcd_schema::MemberId;
+use hosts::discover::StartRisks;
+use std::collections::{BTreeMap, BTreeSet};
+use units::Revision;
+
+/// Everything that a plan depends on, except the request.
+#[derive(Default)]
+pub struct PlanFacts {
+    /// The hosts, and what each needs besides etcd's data.
+    pub(super) cluster: DiscoveredCluster,
+    /// The backup, if there is one.
+    pub backup: Option<ChosenBackup>,
+    /// The process that will work on the run.
+    pub(super) holder: Option<RunHolder>,
+    /// The unfinished run that the plan supersedes.
+    pub outdated: Option<String>,
+    /// The state of the hosts and the members.
+    pub(super) survey: ClusterSurvey,
+    pub(super) agent: AgentProgram,
+    pub(super) left_out: LeftOut,
+    /// The confirmed risks, by the host's label.
+    pub(super) start_risks: BTreeMap<String, StartRisks>,
+    /// See [`MemberReplacement::peers`].
+    pub(super) peers: BTreeMap<String, Vec<String>>,
+    /// The members that serve, but not on one of the hosts.
+    pub(super) serving_elsewhere: BTreeSet<MemberId>,
+    /// See [`PeerHints::stored_revision`].
+    pub(super) stored_revision: Option<Revision>,
+}
+
+impl PlanFacts {
+    /// Inspects the hosts. Nothing is copied to them, and etcd is not queried.
+    pub async fn inspect(
+        cluster: DiscoveredCluster,
+        backup: Option<ChosenBackup>,
+        fleet: &Fleet,
+        agent: AgentProgram,
+    ) -> Result<Self, RunError> {
+        let left_out = LeftOut::of_backup(&cluster.spec, &cluster.setups, backup.as_ref());
+        let (survey, holder) = (ClusterSurvey::take(fleet).await?, Some(RunHolder::this_process()));
+        Ok(Self { cluster, backup, holder, survey, agent, left_out, ..Self::default() })
+    }
+
+    /// Unlocks the hosts of runs that have ended, and makes this process the holder of the new one.
+    pub async fn prepare_for_run(
+        &mut self,
+        runs: &RunStore,
+        fleet: &Fleet,
+    ) -> Result<(), RunError> {
+        self.holder = Some(runs.current_holder()?);
+        self.survey.release_ended_runs(runs, &self.cluster.spec.cluster, fleet).await
+    }
+
+    /// Queries the hosts' members, and those that a recovery would leave out.
+    pub async fn query_for_recovery(&mut self, fleet: &Fleet) -> Result<(), RunError> {
+        let Self { cluster, survey, agent, left_out, start_risks, .. } = self;
+        let search = PeerSearch { fleet, agent, setups: &cluster.setups, trusts_callers: true };
+        fleet.push_agent_once(agent).await?;
+        let find_others = async {
+            let hosts = search.ask(&[]).await?;
+            left_out.search(&search, &hosts).await?;
+            start_risks.extend(hosts.into_iter().map(|(label, it)| (label, it.start_risks)));
+            Ok(())
+        };
+        futures::try_join!(survey.ask_members(fleet, agent), find_others).map(drop)
+    }
+
+    /// Queries the cluster of `member`. With `hints`, the fleet has only that member's host, and
+    /// gets the other members as its peers.
+    pub async fn query_for_replacement(
+        &mut self,
+        member: &str,
+        hints: Option<&PeerHints>,
+        fleet: &mut Fleet,
+    ) -> Result<(), RunError> {
+        let (host, agent, setups) = (&fleet.hosts()[0], &self.agent, &self.cluster.setups);
+        // Anybody can connect to a peer port, so only a verified server may receive the password.
+        let is_safe =
+            host.certificates.ca.is_some() || host.user.is_none() && fleet.login.is_none();
+        let trusts_callers = is_safe && hints.is_some();
+        let hosts = PeerSearch { fleet, agent, setups, trusts_callers }.ask(&[]).await?;
+        if let Some(hints) = hints {
+            self.stored_revision = hints.stored_revision(host);
+            self.peers = hints.find_peers(fleet, agent, &hosts[0].1.lists).await?;
+            fleet.set_peers(&self.peers);
+        }
+        self.start_risks.extend(hosts.into_iter().map(|(label, it)| (label, it.start_risks)));
+        self.query_cluster(member, fleet).await
+    }
+
+    async fn query_cluster(&mut self, member: &str, fleet: &Fleet) -> Result<(), RunError> {
+        self.survey.ask_members(fleet, &self.agent).await?;
+        fleet.hash_if_suspect(&self.agent, member, &mut self.survey.answers).await?;
+        let mut serving = self.survey.answers.iter().filter(|(_, answer)| answer.healthy);
+        let all = serving.clone();
+        let Some((through, cluster)) = serving.find(|it| it.0 != member) else { return Ok(()) };
+        for (id, urls) in cluster.client_urls.iter().filter(|(_, urls)| !urls.is_empty()) {
+            // A member that has started a cluster of its own may have the same ID as before.
+            let is_it = |it: &crate::AgentAnswer| it.member_id == *id && it.serves_with(cluster);
+            if !all.clone().any(|(_, answer)| is_it(answer))
+                && is_it(&fleet.ask_at(&self.agent, through, urls).await?)
+            {
+                self.serving_elsewhere.insert(*id);
+            }
+        }
+        Ok(())
+    }
+}
+
+impl RecoveryRun<'_> {
+    /// Repeats the checks whose results can change while a recovery is interrupted. Returns
+    /// `None` if it can resume without another confirmation.
+    pub async fn review_recovery(&self, request: &PlanRequest) -> Result<Option<Review>, RunError> {
+        let (Self { plan, journal, fleet }, mut review) = (*self, Review::default());
+        let has_started = journal.begun_steps()?.iter().any(|step| step.starts_with("start-"));
+        if plan.restores_data() && !has_started {
+            let (agent, setups) = (&plan.agent, &plan.setups);
+            let search = PeerSearch { fleet, agent, setups, trusts_callers: true };
+            let backup = plan.other_backup.as_ref().unwrap_or(&plan.backup);
+            let mut left_out = LeftOut::of_backup(&plan.spec, setups, Some(backup));
+            left_out.search(&search, &search.ask(&[]).await?).await?;
+            review.check_left_out(plan, request, &left_out, true);
+        }
+        let answers = self.survey_if_unchanged().await?;
+        if let Some(answers) = answers.as_ref().filter(|_| plan.restores_data()) {
+            review.check_in_use(plan, request, answers);
+        }
+        Ok((answers.is_some() || review.may_split || !review.refusals.is_empty()).then_some(review))
+    }
+
+    /// Decides again for a replacement that has not changed the membership yet, because the lost
+    /// member may have come back.
+    pub async fn review_replacement(
+        &self,
+        planned: &MemberReplacement,
+        request: &PlanRequest,
+    ) -> Result<MemberReplacement, RunError> {
+        let (agent, peers) = (self.plan.agent.clone(), planned.peers.clone());
+        let mut facts = PlanFacts { agent, peers, ..PlanFacts::default() };
+        (facts.cluster.spec, facts.survey.facts) =
+            (self.plan.spec.clone(), self.plan.facts.clone());
+        facts.query_cluster(&planned.member, self.fleet).await?;
+        let current = replacement::plan(&planned.member, request, &facts)?.replace;
+        let changed = || RunError::MembershipChanged { run: self.plan.run.clone() };
+        current.filter(|it| it.has_same_members(planned)).ok_or_else(changed)
+    }
+}
