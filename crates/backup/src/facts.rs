@@ -73,8 +73,9 @@ pub(crate) fn etcd_of(
         live_keys += 1;
         counts.add(kv.value);
         let (created, modified, name_length) = (kv.create_revision, kv.mod_revision, kv.key.len());
+        let (version, value_length) = (kv.version, kv.value.len());
         profile
-            .add(KeyStamp { created, name_length, version: kv.version, modified }, kv.lease != 0);
+            .add(KeyStamp { created, name_length, version, modified, value_length }, kv.lease != 0);
         sampler.add(kv);
     })?;
     let origin = |(from, to)| RestoreOrigin { from: Revision(from), to: Revision(to) };

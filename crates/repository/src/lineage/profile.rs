@@ -34,6 +34,9 @@ pub struct DataProfile {
     oldest: String,
     /// The stamps with the lowest [`scatter`] of their create revision, in that order.
     spread: String,
+    /// One hex digit for each stamp of `oldest`, and then of `spread`: its value's length modulo 16.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    lengths: String,
     /// Whether `spread` has the stamps of all keys.
     complete: bool,
 }
@@ -48,7 +51,7 @@ pub struct RestoreOrigin {
 }
 
 /// What a sample records of one key.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct KeyStamp {
     /// Its create revision.
     pub created: i64,
@@ -58,6 +61,8 @@ pub struct KeyStamp {
     pub version: i64,
     /// Its mod revision.
     pub modified: i64,
+    /// The length of its value in bytes. A sample keeps only the lowest four bits.
+    pub value_length: usize,
 }
 
 /// Builds a [`DataProfile`] in constant memory.
@@ -95,11 +100,12 @@ impl Overlap {
 
 impl ProfileSampler {
     /// Adds a key that exists at the snapshot's revision.
-    pub fn add(&mut self, stamp: KeyStamp, has_lease: bool) {
+    pub fn add(&mut self, mut stamp: KeyStamp, has_lease: bool) {
         // The record of a revision bump has no name, and is not a key.
         if stamp.name_length == 0 {
             return;
         }
+        stamp.value_length %= 16;
         self.leased_keys += u64::from(has_lease);
         keep_lowest(&mut self.oldest, stamp, OLDEST_KEYS);
         self.has_dropped |=
@@ -109,7 +115,9 @@ impl ProfileSampler {
     /// Returns the profile of the keys that were added.
     pub fn finish(self, restore: Option<RestoreOrigin>, raft_index: Option<u64>) -> DataProfile {
         let join = |stamps: Vec<String>| stamps.join(" ");
+        let all = self.oldest.iter().chain(self.spread.iter().map(|(_, stamp)| stamp));
         DataProfile {
+            lengths: all.map(|stamp| format!("{:x}", stamp.value_length)).collect(),
             leased_keys: self.leased_keys,
             restore,
             raft_index,
@@ -138,7 +146,9 @@ impl DataProfile {
     /// Compares a `later` profile with this one, which is of the state at `revision`. Returns `None`
     /// if one of them cannot be parsed.
     pub(super) fn compare(&self, revision: Revision, later: &Self) -> Option<Overlap> {
-        let (earlier, later) = (self.parse()?, later.parse()?);
+        // Earlier releases recorded no lengths.
+        let has_lengths = !self.lengths.is_empty() && !later.lengths.is_empty();
+        let (earlier, later) = (self.parse(has_lengths)?, later.parse(has_lengths)?);
         let mut overlap = Overlap::default();
         for stamp in later.stamps.iter().filter(|stamp| stamp.created <= revision.0) {
             let peers = || earlier.list_created_with(stamp);
@@ -159,12 +169,17 @@ impl DataProfile {
         Some(overlap)
     }
 
-    fn parse(&self) -> Option<Sample> {
+    fn parse(&self, has_lengths: bool) -> Option<Sample> {
         let (oldest, spread) = (parse_stamps(&self.oldest)?, parse_stamps(&self.spread)?);
         let ends = oldest.last().zip(spread.last());
         let limits =
             ends.map_or((0, 0), |(oldest, spread)| (oldest.created, scatter(spread.created)));
-        let stamps = oldest.into_iter().chain(spread).collect();
+        let mut digits = self.lengths.chars();
+        let add_length = |stamp| {
+            let length = if has_lengths { digits.next()?.to_digit(16)? } else { 0 };
+            Some(KeyStamp { value_length: length as usize, ..stamp })
+        };
+        let stamps = oldest.into_iter().chain(spread).map(add_length).collect::<Option<_>>()?;
         Some(Sample { stamps, limits: (!self.complete).then_some(limits) })
     }
 }
@@ -196,7 +211,7 @@ impl KeyStamp {
 
 impl fmt::Display for KeyStamp {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { created, name_length, version, modified } = *self;
+        let Self { created, name_length, version, modified, .. } = *self;
         write!(f, "{created}.{name_length}.{version}.{}", modified.wrapping_sub(created))
     }
 }
@@ -206,7 +221,8 @@ fn parse_stamps(text: &str) -> Option<Vec<KeyStamp>> {
         let mut numbers = word.split('.').map(|number| number.parse::<i64>().ok());
         let mut next = || numbers.next().flatten();
         let (created, name_length, version) = (next()?, next()?.try_into().ok()?, next()?);
-        Some(KeyStamp { created, name_length, version, modified: created.wrapping_add(next()?) })
+        let modified = created.wrapping_add(next()?);
+        Some(KeyStamp { created, name_length, version, modified, value_length: 0 })
     };
     // The limit bounds the cost of a comparison.
     let words = text.split_whitespace();

@@ -337,8 +337,12 @@ impl<'a> Tracer<'a> {
                     is_restored && has_data_of(&before, &own, &last, has_keys)
                 })
         });
-        // Lines can share their first keys, and the restored one ends nearest to the point.
-        let loss = matching.max_by_key(|loss| loss.before.revision)?;
+        // Lines can have equal samples. If the revision does not tell them apart, the user must.
+        let mut matching = Vec::from_iter(matching);
+        if matching.len() > 1 {
+            matching.retain(|loss| origin.is_some_and(|it| it.from == loss.before.revision));
+        }
+        let [loss] = &mut matching[..] else { return None };
         loss.restored = Some(time);
         Some((loss.before, evidence))
     }

@@ -18,7 +18,7 @@ impl Disk {
     pub(super) fn put(&mut self, name: String, has_lease: bool) {
         self.revision += 1;
         let new =
-            KeyStamp { created: self.revision, name_length: name.len(), version: 0, modified: 0 };
+            KeyStamp { created: self.revision, name_length: name.len(), ..KeyStamp::default() };
         let (stamp, _) = self.keys.entry(name).or_insert((new, has_lease));
         (stamp.version, stamp.modified) = (stamp.version + 1, self.revision);
     }
@@ -75,6 +75,7 @@ impl Site {
             "delete-one" => disk.delete("/routes/99"),
             "delete-some" => (1..4).for_each(|n| disk.delete(&format!("/routes/{n}"))),
             "empty" => *disk = Disk { revision: 1, id: disk.id, ..Disk::default() },
+            "other-values" => disk.keys.values_mut().for_each(|it| it.0.value_length += 1),
             "young" => disk.other_entries = Some(4),
             "aged" => disk.other_entries = Some(50),
             "new-log" => disk.other_entries = Some(4 - disk.revision),
@@ -90,7 +91,7 @@ impl Site {
                 };
                 let restore = Some(RestoreOrigin { from, to: Revision(to) });
                 let mut restored = Disk { revision: to, restore, ..self.saved.clone() };
-                let bump = KeyStamp { created: 0, name_length: 0, version: 0, modified: 0 };
+                let bump = KeyStamp::default();
                 restored.keys.insert(String::new(), (bump, false));
                 self.saved = std::mem::replace(disk, restored);
             }
@@ -182,6 +183,7 @@ fn losses_last_until_they_are_restored_or_confirmed() {
         // A restore is rolled back.
         ("save b restore b swap beats b b b b", None),
         ("b save empty beats b restore good swap b b b b", Some(Reset)),
+        ("save b restore good empty routes beats other-values b b b b", Some(RolledBack)),
         // A second loss resembles the first. Or the restore was a rehearsal on another host.
         ("b save empty b restore b routes good empty b b b b", Some(Reset)),
         ("good save empty beats b restore new-host b swap first-host b b b b", Some(Reset)),
@@ -288,4 +290,25 @@ fn a_pin_remembers_a_loss_that_an_earlier_release_has_dropped_from_the_manifests
     }
     site.take("b");
     assert_eq!(site.trace().losses.find_certain().map(|it| it.before.backup), site.good);
+}
+
+#[test]
+fn restore_ends_no_loss_if_two_have_its_keys() {
+    let lost_twice = "b few save empty b routes beats b empty b";
+    let count_open = |script: &str| Site::run(script, false).trace().losses.list_open().count();
+    let different = lost_twice.replace("beats", "beats other-values");
+    assert_eq!((count_open(&different), count_open(&format!("{different} restore b"))), (2, 1));
+    let equal = lost_twice.replace("empty b routes", "empty b month b routes");
+    assert_eq!(count_open(&format!("{equal} restore b")), count_open(&equal));
+}
+
+#[test]
+fn sample_without_value_lengths_matches_one_with_them() {
+    let site = Site::run("other-values b", false);
+    let (etcd, mut json) = (&site.manifests[0].etcd, json!(site.manifests[0].etcd.profile));
+    json.as_object_mut().unwrap().remove("lengths").unwrap();
+    let (old, new): (DataProfile, _) =
+        (serde_json::from_value(json).unwrap(), etcd.profile.clone().unwrap());
+    assert!(old.compare(etcd.revision, &new).unwrap().shows_descent());
+    assert!(new.compare(etcd.revision, &old).unwrap().shows_descent());
 }
