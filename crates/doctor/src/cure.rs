@@ -9,6 +9,7 @@ use hosts::{
     discover::{HOST_PLACEHOLDER, host_of_platform_member, host_of_url, remote_host_of_url},
     platform::{Platform, replace_advice},
     quote,
+    service::STOP_ETCD_POD,
     spec::Service,
 };
 use std::collections::BTreeSet;
@@ -282,10 +283,9 @@ impl MemberFacts {
 
     /// Stops a static pod for `recover`, which needs its manifest, and restarts the kubelet.
     fn stop_keeping_manifest(&self) -> Step {
-        let stop = "systemctl stop kubelet && crictl ps -q --name '^etcd$' | xargs -r crictl stop";
         Step {
             host: self.name_other_host(),
-            ..Step::run("stop the kubelet and etcd, and leave the manifest in place", stop)
+            ..Step::run("stop the kubelet and etcd, and leave the manifest in place", STOP_ETCD_POD)
         }
     }
 

@@ -25,6 +25,10 @@ const STARTED_SECONDS: u32 = 10;
 /// How many lines of a failed command's output are shown.
 const OUTPUT_LINES: u32 = 10;
 
+/// Stops etcd's pod, but leaves its manifest in place for a recovery, which restarts the kubelet.
+pub const STOP_ETCD_POD: &str =
+    "systemctl stop kubelet && crictl ps -q --name '^etcd$' | xargs -r crictl stop";
+
 /// The shell text for one service on one host. A function that begins with `test_` gives an expression that exits with 0 if its name is true;
 /// the others give commands.
 pub struct ServiceScript<'a> {

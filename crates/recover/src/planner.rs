@@ -140,6 +140,12 @@ pub fn plan_run(
         plan.absent_hosts = facts.left_out.list_absent_hosts();
         plan.absent_hosts.retain(|host| !request.unrelated_hosts.contains(host));
     }
+    if plan.replace.is_some() {
+        for setup in plan.setups.values_mut().filter(|it| it.backups.iter().any(|it| it.needs_init))
+        {
+            setup.withhold_backups("the host lacks the key or the store's credentials");
+        }
+    }
     review.check_hosts(&plan, facts);
     review.warnings = merge_hosts(spec, review.warnings);
     Ok((plan, review))
@@ -220,14 +226,14 @@ impl Review {
             );
             problems.extend(addresses.iter().map(|address| {
                 format!(
-                    "{label}: etcd is set to listen on {address}, but the host lacks that address"
+                    "{label}: etcd cannot listen on {address}: add that address, or correct its listen URLs"
                 )
             }));
             let is_alone =
                 plan.replace.is_none() && plan.quorum() == 1 && plan.absent_hosts.is_empty();
             let list = if is_alone { &mut self.warnings } else { &mut problems };
             list.extend(forced_by.iter().map(|origin| {
-                format!("{label}: --force-new-cluster would drop all other members: remove it from {origin}")
+                format!("{label}: --force-new-cluster would drop all other members: remove it ({origin})")
             }));
         }
         if !held.is_empty() || !problems.is_empty() {

@@ -126,6 +126,15 @@ pub enum ReplaceError {
         "the other members may have lost data: they are at revision {revision}, but {holder} is at {known}"
     )]
     Behind { revision: Revision, holder: String, known: Revision },
+    /// The cluster was recovered from older data than this member's.
+    #[error("the cluster was restored to revision {restored}, but {member} has writes up to {own}")]
+    LaterWrites { member: String, restored: Revision, own: Revision },
+    /// The member serves in a second cluster.
+    #[error("{member} is healthy in another cluster")]
+    OtherCluster { member: String },
+    /// The host has etcd's default settings.
+    #[error("this host's etcd is not set up for a cluster: its peer URL is {url}")]
+    LoopbackOnly { url: String },
     /// The members refuse the user that asks.
     #[error("the members denied access{}", indent_lines(why))]
     Denied { why: Vec<String> },
@@ -206,8 +215,21 @@ impl Explain for ReplaceError {
             Self::NoPeers => advise!("recover a cluster of one member with `lifeboat recover run`"),
             Self::SeveralClusters { .. } => advise!("name a member of the cluster to join"),
             Self::Behind { .. } => advise!(
-                "to keep that data, stop etcd on all hosts, and run `lifeboat recover run`",
+                "restore that data with `lifeboat recover run`",
                 "join the other members anyway" => EvenThoughHealthy,
+            ),
+            Self::LaterWrites { .. } => advise!(
+                "to keep them, run `lifeboat recover rollback` on the other hosts, and then here \
+                 `lifeboat recover run --discover localhost --from-member newest`",
+                "discard them" => EvenThoughHealthy,
+            ),
+            Self::OtherCluster { .. } => advise!(
+                "run `lifeboat doctor` to compare both clusters",
+                "discard this one's data" => EvenThoughHealthy,
+            ),
+            Self::LoopbackOnly { .. } => advise!(
+                "on a new host, first run `sudo -E sh recovery-sheet.txt files`; for a cluster of \
+                 one member, run `lifeboat recover run`"
             ),
             Self::Denied { .. } => advise!(DENIED),
             Self::Healthy { .. } => advise!(

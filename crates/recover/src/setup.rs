@@ -68,6 +68,8 @@ pub struct HostSetup {
     pub(crate) addresses: Addresses,
     /// The files in which an address or a name changes.
     pub(crate) adapted: Vec<PathBuf>,
+    /// Whether `--force-new-cluster` is turned off in the files.
+    pub(crate) drops_force: bool,
     /// The certificates that kubeadm issues.
     pub(crate) issued: Vec<certificates::Issue>,
     /// Certificates that stay, because the backup's are not valid.

@@ -24,6 +24,7 @@ pub(super) fn diagnose(seen: &Observations, findings: &mut Vec<Finding>) {
         .filter_map(|member| {
             let fault = check_empty(seen, member, findings)
                 .or_else(|| check_cluster(seen, member))
+                .or_else(|| check_left_out(seen, member))
                 .or_else(|| check_removal(seen, member))
                 .or_else(|| check_damage(seen, member))
                 .or_else(|| versions::check_binary(seen, member).map(Fault::Curable))?;
@@ -192,6 +193,19 @@ fn check_cluster(seen: &Observations, member: &MemberFacts) -> Option<Fault> {
         return Some(Fault::DataLost(finding));
     }
     Some(Fault::Curable(finding.cure(seen.choose_data(member))))
+}
+
+/// A former peer serves recovered data. Starting this member could bring the old cluster back too.
+fn check_left_out(seen: &Observations, member: &MemberFacts) -> Option<Fault> {
+    let (own, (_, state)) = (cluster_of(member)?, seen.serving().next()?);
+    let urls = &state.own_entry()?.peer_urls;
+    let revision = member.data.store().map(|store| store.revision).unwrap_or_default();
+    let is_left_out = own != state.cluster_id
+        && repository::lineage::is_bump(revision, state.revision)
+        && member.data.members().iter().any(|it| it.peer_urls == *urls && !member.is(it));
+    let finding = Finding::about(member, Cause::OtherCluster, "was left out of a recovery");
+    is_left_out
+        .then(|| Fault::DataLost(finding.evidence(["starting it could split the cluster".into()])))
 }
 
 fn check_removal(seen: &Observations, member: &MemberFacts) -> Option<Fault> {

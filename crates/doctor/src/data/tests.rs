@@ -106,6 +106,18 @@ fn data_of_another_cluster_may_be_kept_if_it_has_the_higher_revision() {
 }
 
 #[test]
+fn member_that_a_recovery_left_out_is_replaced_instead_of_started() {
+    let mut seen = with_data(2, |wal, _, _| wal.cluster = ClusterId(2));
+    seen.cluster_file = None;
+    seen.fail(1, Refused);
+    for state in seen.states_mut() {
+        state.members.truncate(1);
+        state.revision = Revision(1_000_000_100);
+    }
+    seen.assert_findings("other_cluster m2", &["lifeboat recover replace"]);
+}
+
+#[test]
 fn damage_gets_the_cure_that_loses_the_least() {
     let repair = "lifeboat repair /data";
     let db_only = "lifeboat recover run c.yaml --from-member m1 --db-only";

@@ -11,7 +11,7 @@ use hosts::{
     platform::{Platform, replace_advice},
     spec::{ClusterName, ClusterSpec, SshSettings},
 };
-use recover::{DiscoveryError, DiscoveryRequest, PeerHints, RunState, RunStore};
+use recover::{DiscoveredCluster, DiscoveryError, DiscoveryRequest, PeerHints, RunState, RunStore};
 use settings::ClusterSettings;
 use std::{collections::BTreeMap, time::Duration};
 
@@ -20,7 +20,7 @@ const STORE_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) struct LocalMember {
     pub(super) name: String,
-    pub(super) spec: ClusterSpec,
+    pub(super) found: DiscoveredCluster,
     /// The user and the password from the command line.
     pub(super) login: Option<(String, String)>,
     repository: RepositoryArgs,
@@ -43,24 +43,26 @@ impl LocalMember {
         // An earlier replacement may have moved the manifests, so that discovery cannot see them.
         let earlier = runs.find_run(discover.cluster.as_deref()).ok();
         let earlier = earlier.and_then(|(plan, journal)| {
-            Some((journal.run_state().ok()?, plan.replace?.member, plan.spec))
+            let found =
+                DiscoveredCluster { spec: plan.spec, setups: plan.setups, warnings: Vec::new() };
+            Some((journal.run_state().ok()?, plan.replace?.member, found))
         });
-        let (name, mut spec) = match earlier {
-            Some((RunState::Unfinished | RunState::RollingBack, name, spec)) => (name, spec),
-            Some((RunState::RolledBack, name, spec)) if spec.hosts.len() == 1 => {
-                discover_member(cluster.as_str()).unwrap_or((name, spec))
+        let (name, mut found) = match earlier {
+            Some((RunState::Unfinished | RunState::RollingBack, name, found)) => (name, found),
+            Some((RunState::RolledBack, name, found)) if found.spec.hosts.len() == 1 => {
+                discover_member(cluster.as_str()).unwrap_or((name, found))
             }
             _ => discover_member(cluster.as_str())?,
         };
         let options = context.connection.connect_options()?;
-        if spec.hosts.len() == 1 {
-            apply_credentials(&mut spec, configured, &options);
+        if found.spec.hosts.len() == 1 {
+            apply_credentials(&mut found.spec, configured, &options);
         }
         let repo =
             configured.and_then(ClusterSettings::recovery_repository).map(|it| it.to_string());
         let repository =
             RepositoryArgs { repo: repository.repo.clone().or(repo), ..repository.clone() };
-        Ok(Self { name, spec, login: to_login(&options), repository })
+        Ok(Self { name, found, login: to_login(&options), repository })
     }
 
     pub(super) async fn read_hints(&self, context: &CommandContext) -> Result<PeerHints, Failure> {
@@ -74,7 +76,7 @@ impl LocalMember {
                     .open()
                     .await
                     .ok()?
-                    .backups(&self.spec.cluster.parse().ok()?)
+                    .backups(&self.found.spec.cluster.parse().ok()?)
                     .await
                     .ok()
             };
@@ -93,7 +95,7 @@ pub(super) fn to_login(options: &ConnectOptions) -> Option<(String, String)> {
     options.credentials.as_ref().map(|it| (it.user.clone(), it.password.reveal().to_owned()))
 }
 
-fn discover_member(cluster: &str) -> Result<(String, ClusterSpec), Failure> {
+fn discover_member(cluster: &str) -> Result<(String, DiscoveredCluster), Failure> {
     let invalid = |error| Failure::new(Exit::Usage, format!("{error}"), "pass --cluster");
     let request = DiscoveryRequest {
         cluster: cluster.parse::<ClusterName>().map_err(invalid)?,
@@ -124,7 +126,7 @@ fn discover_member(cluster: &str) -> Result<(String, ClusterSpec), Failure> {
     })?;
     match found.platform() {
         Some(platform) => Err(refuse(platform)),
-        None => Ok((found.spec.resolve_hosts().remove(0).label, found.spec)),
+        None => Ok((found.spec.resolve_hosts().remove(0).label, found)),
     }
 }
 

@@ -79,20 +79,19 @@ impl ReplaceArgs {
     ) -> Result<(), Failure> {
         let begun = Instant::now();
         let runs = self.cluster.runs.open_store()?;
-        let (spec, member, local) = match self.member.clone() {
+        let (found, member, local) = match self.member.clone() {
             Some(member) => {
                 self.discover.make_spec_file(context, self.cluster.file(), None, false)?;
-                (self.cluster.load_spec()?, member, None)
+                let spec = self.cluster.load_spec()?;
+                (DiscoveredCluster { spec, ..DiscoveredCluster::default() }, member, None)
             }
             None => {
                 let local = LocalMember::find(context, &self.repository, &self.discover, &runs)?;
-                (local.spec.clone(), local.name.clone(), Some(local))
+                self.cluster.discovered.get_or_init(|| local.found.clone());
+                (local.found.clone(), local.name.clone(), Some(local))
             }
         };
-        let found = DiscoveredCluster { spec: spec.clone(), ..DiscoveredCluster::default() };
-        if local.is_some() {
-            self.cluster.discovered.get_or_init(|| found.clone());
-        }
+        let spec = found.spec.clone();
         let login = local.as_ref().and_then(|local| local.login.clone());
         let lock = runs.lock_cluster(&spec.cluster)?;
         let Self { program, patience, .. } = &self;
@@ -168,9 +167,9 @@ impl ReplaceArgs {
         let fleet = fleet.with_watcher(show_progress(&plan.spec));
         let run = RecoveryRun { plan: &plan, journal: &journal, fleet: &fleet };
         let replacement = plan.replace.as_ref().expect("this command plans replacements only");
-        let answers = unless_interrupted(&interrupt, run.replace_member(replacement))
+        let verified = unless_interrupted(&interrupt, run.replace_member(replacement))
             .map_err(|failure| explain_broken_run(failure, &run, next))?;
-        print_replacement(&plan, replacement, &answers, begun.elapsed(), next)
+        print_replacement(&plan, replacement, &verified, begun.elapsed(), next)
     }
 
     fn confirm(

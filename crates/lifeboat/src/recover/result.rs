@@ -4,8 +4,7 @@ use super::{next_commands::NextCommands, workloads::print_remaining_work};
 use crate::{interrupt::Interrupt, output, report::Failure, stderr::clear_live_table};
 use hosts::{discover::remote_host_of_url, platform::replace_advice, quote};
 use recover::{
-    AgentAnswer, BuiltData, MemberReplacement, RecoveryPlan, RecoveryRun, VerifiedCluster,
-    list_old_data,
+    BuiltData, MemberReplacement, RecoveryPlan, RecoveryRun, VerifiedCluster, list_old_data,
 };
 use std::time::Duration;
 
@@ -23,7 +22,6 @@ pub(super) fn print_recovery(
     if plan.files_only {
         return output::print_result(&format!(
             "If other members have quorum, run: lifeboat recover replace\n\
-             Then resume the backups: lifeboat init --identity key.txt\n\
              Otherwise, run the sheet without `files`.\n\
              {cluster}: the files are installed, and etcd cannot start until it is recovered\n"
         ));
@@ -35,9 +33,6 @@ pub(super) fn print_recovery(
     if !plan.absent_hosts.is_empty() {
         let hosts = plan.absent_hosts.join(", then on ");
         stderr_line!("help: to add the other members, on {hosts}, {}", suggest_rejoining(plan));
-    }
-    for warning in &verified.warnings {
-        stderr_line!("warning: {warning}");
     }
     if verified.is_protected.is_none() && !plan.setups.is_empty() {
         stderr_line!(
@@ -54,7 +49,18 @@ pub(super) fn print_recovery(
         Some(cause) => format!("not compared with {source} because {cause}"),
         None => format!("HashKV {} on all members, matching {source}", verified.hashes.hash_kv),
     };
-    let mut text = format!("{cluster}: {members}, revision {}, {comparison}\n", built.revision);
+    print_verdict(
+        cluster,
+        &format!("{members}, revision {}, {comparison}", built.revision),
+        verified,
+    )
+}
+
+fn print_verdict(cluster: &str, state: &str, verified: &VerifiedCluster) -> Result<(), Failure> {
+    for warning in &verified.warnings {
+        stderr_line!("warning: {warning}");
+    }
+    let mut text = format!("{cluster}: {state}\n");
     text.extend(verified.is_protected.map(|is_protected| {
         format!("{}: {cluster}\n", if is_protected { "Protected" } else { "NOT PROTECTED" })
     }));
@@ -69,13 +75,15 @@ fn suggest_rejoining(plan: &RecoveryPlan) -> String {
     let mut urls = plan.hosts().into_iter().flat_map(|it| it.member).flat_map(|it| it.client_urls);
     let url = urls.find(|url| remote_host_of_url(url).is_some());
     let flag = url.map(|url| format!(" --endpoints {}", quote(&url))).unwrap_or_default();
-    format!("run as root: `lifeboat recover replace{flag}`")
+    // The user has chosen to discard the later writes, which the other members may still have.
+    let discard = if plan.requested_point().is_some() { " --allow-healthy" } else { "" };
+    format!("run as root: `lifeboat recover replace{flag}{discard}`")
 }
 
 pub(super) fn print_replacement(
     plan: &RecoveryPlan,
     replacement: &MemberReplacement,
-    answers: &[(String, AgentAnswer)],
+    verified: &VerifiedCluster,
     elapsed: Duration,
     next: &NextCommands,
 ) -> Result<(), Failure> {
@@ -90,11 +98,12 @@ pub(super) fn print_replacement(
     if replacement.stays_learner_on_disk() {
         stderr_line!("warning: {}", recover::LEARNER_ON_DISK);
     }
-    output::print_result(&format!(
-        "{}: {} members healthy, no learners, revision {}, HashKV {} on all members\n",
-        plan.spec.cluster,
+    let answers = &verified.answers;
+    let state = format!(
+        "{} members healthy, no learners, revision {}, HashKV {} on all members",
         answers.len(),
         answers.iter().map(|(_, answer)| answer.revision).max().unwrap_or_default(),
         answers.iter().find_map(|(_, answer)| answer.hash).unwrap_or_default(),
-    ))
+    );
+    print_verdict(&plan.spec.cluster, &state, verified)
 }

@@ -10,7 +10,7 @@ use crate::{
     report::{Exit, Failure},
     stderr::clear_live_table,
 };
-use hosts::{platform::replace_advice, quote};
+use hosts::{platform::replace_advice, quote, service::STOP_ETCD_POD, spec::Service};
 use jiff::Timestamp;
 use recover::{
     ClusterInUse, DENIED, HostSetup, PlanError, PlanFacts, PlanRequest, RecoveryPlan, Refusal,
@@ -103,11 +103,23 @@ impl ClusterArgs {
                     None => suggest_replacement(plan, hosts),
                 };
                 let hosts = quote(&hosts.join(","));
+                let stop = match &plan.hosts()[0].service {
+                    Service::Systemd(unit) if platform.is_none() => {
+                        format!("run `systemctl stop {}`", quote(unit))
+                    }
+                    Service::StaticPod(_) => format!("run `{STOP_ETCD_POD}`"),
+                    _ => "stop etcd".to_owned(),
+                };
                 let mut help = format!(
-                    "replace the lost member instead, which loses no writes: {cure}\nhelp: if their \
-                     data is wrong, first stop etcd on {hosts}, or add them to --discover or the \
-                     cluster file"
+                    "if their data is wrong, {stop} on {hosts} and repeat this command, or add them \
+                     to --discover or the cluster file"
                 );
+                // After a loss, they may be the members that have started empty.
+                if !plan.other_backup.as_ref().unwrap_or(&plan.backup).precedes_loss {
+                    help = format!(
+                        "replace the lost member instead, which loses no writes: {cure}\nhelp: {help}"
+                    );
+                }
                 if is_moved || !is_confirmed {
                     help += "\nhelp: if another cluster now uses these addresses, pass --unrelated-hosts ";
                     help += &hosts;

@@ -165,6 +165,7 @@ fn sheet_replaces_the_files_of_a_reinstalled_host() {
     cluster.client().put("key", "first");
     hosts[0].write("/etc/etcd/pki/keys.yaml", KEYS);
     hosts[0].write("/opt/linked/it's $(here)", "linked");
+    hosts[0].ssh("echo ETCD_FORCE_NEW_CLUSTER=true >>/etc/default/etcd");
     hosts[0].ssh("ln -s /opt/linked /etc/etcd/pki/more");
     let site = Site::protect(hosts, "");
     let host = &site.hosts[0];
@@ -186,6 +187,7 @@ fn sheet_replaces_the_files_of_a_reinstalled_host() {
         .stderr_has(&["replaces /etc/etcd/pki/ca.pem", "keeps /etc/etcd/pki/keys.yaml"]);
     host.ssh("systemctl start etcd");
     assert!(!host.is_active("etcd"));
+    host.ssh("grep -x ETCD_FORCE_NEW_CLUSTER=false /etc/default/etcd");
     host.ssh("cd /var/backups/lifeboat-*/etc/etcd/pki && grep another ca.pem && ls more/other");
     host.ssh("cd /etc/etcd/pki && grep newer keys.yaml && test -L more && grep linked more/*");
     site.recover_to_protected("-v").stderr_has(&["0 to add, 0 to replace"]);

@@ -32,7 +32,8 @@ fn printed_commands_recover_one_member_and_then_all() {
     let recovered = follow(second, &failed, "--discover");
     let plan = recovered.stderr.lines().take_while(|line| !line.starts_with("built for"));
     assert!(plan.count() <= 15, "{recovered}");
-    follow(third, &recovered, "recover replace");
+    assert!(follow(third, &recovered, "recover replace").stdout.ends_with("Protected: prod\n"));
+    second.try_ssh("lifeboat recover rollback --yes").code_is(5).stderr_has(&["m3 joined"]);
     // As on kubeadm's first node, only the backups name the other members.
     first.ssh("sed -Ei '/INITIAL_CLUSTER=/s/,[^\"]*//' /etc/default/etcd && systemctl start etcd");
     assert!(first.ssh("lifeboat recover replace --yes").stdout.contains("3 members healthy"));
@@ -57,14 +58,13 @@ fn local_replacement_checks_the_start_and_resumes_with_a_password() {
         run
     };
 
-    host.ssh(
-        "unit=/etc/systemd/system/etcd.service; cp $unit /unit && \
-              sed -i 's|^ExecStart=|&/missing|' $unit && systemctl daemon-reload",
-    );
+    let unit = "/etc/systemd/system/etcd.service.d/zz.conf";
+    host.write(unit, "[Service]\nExecStart=\nExecStart=/missing/etcd\n");
+    host.ssh("systemctl daemon-reload");
     replace_with("ETCD_FORCE_NEW_CLUSTER=true ETCD_LISTEN_PEER_URLS=http://192.0.2.1:2380")
         .code_is(5)
         .stderr_has(&["--force-new-cluster", "listen on 192.0.2.1", "install etcd"]);
-    host.ssh("cp /unit /etc/systemd/system/etcd.service && systemctl daemon-reload");
+    host.ssh(&format!("rm {unit} && systemctl daemon-reload"));
     let fail = || {
         let run = replace_with("ETCD_HEARTBEAT_INTERVAL=40000").code_is(3);
         run.stderr_has(&["m3: etcd has exited", "--heartbeat-interval"])

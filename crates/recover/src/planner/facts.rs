@@ -7,6 +7,7 @@ use crate::{
 };
 use etcd_schema::MemberId;
 use hosts::discover::StartRisks;
+use repository::lineage::RestoreOrigin;
 use std::collections::{BTreeMap, BTreeSet};
 use units::Revision;
 
@@ -33,6 +34,8 @@ pub struct PlanFacts {
     pub(super) serving_elsewhere: BTreeSet<MemberId>,
     /// See [`PeerHints::stored_revision`].
     pub(super) stored_revision: Option<Revision>,
+    /// See [`PeerHints::list_origins`].
+    pub(super) origins: BTreeMap<String, RestoreOrigin>,
 }
 
 impl PlanFacts {
@@ -88,6 +91,7 @@ impl PlanFacts {
         let hosts = PeerSearch { fleet, agent, setups, trusts_callers }.ask(&[]).await?;
         if let Some(hints) = hints {
             self.stored_revision = hints.stored_revision(host);
+            self.origins = hints.list_origins();
             self.peers = hints.find_peers(fleet, agent, &hosts[0].1.lists).await?;
             fleet.set_peers(&self.peers);
         }

@@ -50,10 +50,15 @@ fn check_found_cluster(found: &MemberReplacement, facts: &PlanFacts) -> Result<(
     if known > revision {
         return Err(ReplaceError::Behind { revision, holder, known });
     }
+    // The revision bump of a recovery hides the writes after its point.
+    let (origin, own_revision) =
+        (facts.origins.get(&found.cluster_id.to_string()), committed_revision(own));
+    if let Some(origin) = origin.filter(|it| it.from < own_revision && own_revision < it.to) {
+        let member = member.clone();
+        return Err(ReplaceError::LaterWrites { member, restored: origin.from, own: own_revision });
+    }
     match own.healthy && own.members.len() > 1 {
-        true => {
-            Err(ReplaceError::Healthy { member: member.clone(), at: " in another cluster".into() })
-        }
+        true => Err(ReplaceError::OtherCluster { member: member.clone() }),
         false => Ok(()),
     }
 }

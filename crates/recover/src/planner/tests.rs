@@ -81,6 +81,11 @@ fn apply(word: &str, request: &mut PlanRequest, facts: &mut PlanFacts) {
             facts.peers = ["m2", "m3"].map(|name| (name.to_owned(), Vec::new())).into();
         }
         "backup-ahead" => facts.stored_revision = Some(Revision(900)),
+        "restored-at-100" => {
+            let origin =
+                repository::lineage::RestoreOrigin { from: Revision(100), to: Revision(140) };
+            facts.origins.insert(ClusterId(99).to_string(), origin);
+        }
         "serves-elsewhere" => facts.serving_elsewhere = [MemberId(1)].into(),
         "no-program" => risks.program = Some("/usr/bin/etcd".into()),
         "no-address" => risks.addresses = ["192.0.2.1".parse().unwrap()].into(),
@@ -120,7 +125,7 @@ fn planner_refuses_exactly_the_unsafe_runs() {
         ("up up up full allow", "not enough disk space"),
         ("lost lost lost no-program", "m1: /usr/bin/etcd does not exist"),
         ("lost lost lost no-address", "listen on 192.0.2.1"),
-        ("lost lost lost forced", "remove it from flags in etcd.service"),
+        ("lost lost lost forced", "remove it (flags in etcd.service)"),
         ("lost lost lost forced local", ""),
         ("lost lost lost version-3.6", "etcd.version is 3.6, but etcd on m1, m2, m3 is 3.5."),
         ("lost lost lost locked", "r0"),
@@ -139,6 +144,9 @@ fn planner_refuses_exactly_the_unsafe_runs() {
         ("900 up up replace local", "at revision 150, but m1's data is at 900"),
         ("900 up up replace local allow", ""),
         ("lost up up replace local backup-ahead", "but a backup is at 900"),
+        ("100 up up replace local restored-at-100", ""),
+        ("103 up up replace local restored-at-100", "m1 has writes up to 103"),
+        ("145 up up replace local restored-at-100", ""),
         ("foreign up up replace local", "m1 is healthy in another cluster"),
     ] {
         let refusal = match plan(words).map(|(_, review)| review.refusals.into_iter().next()) {

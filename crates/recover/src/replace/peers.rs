@@ -7,8 +7,8 @@ use crate::{
 };
 use etcd_schema::{Member, MemberId};
 use futures::future::try_join_all;
-use hosts::{quote, spec::ResolvedHost};
-use repository::{Manifest, listing::Listing};
+use hosts::{discover::remote_host_of_url, quote, spec::ResolvedHost};
+use repository::{Manifest, lineage::RestoreOrigin, listing::Listing};
 use std::collections::{BTreeMap, BTreeSet};
 use units::Revision;
 
@@ -37,6 +37,12 @@ impl PeerHints {
         losses.map(|loss| loss.before.revision).chain(newest).max()
     }
 
+    /// The point that each cluster in the backups was restored from, by cluster ID.
+    pub(crate) fn list_origins(&self) -> BTreeMap<String, RestoreOrigin> {
+        let all = self.listing.iter().flat_map(|it| &it.backups).map(|it| &it.manifest.etcd);
+        all.filter_map(|it| it.cluster_id.clone().zip(it.profile.as_ref()?.restore)).collect()
+    }
+
     /// Returns the client URLs of the other members, by name. `lists` are those of the only host.
     pub(crate) async fn find_peers(
         &self,
@@ -52,6 +58,10 @@ impl PeerHints {
             let members = lists.iter().chain(&stored).flat_map(|list| &list.members);
             let others = members.filter(|it| !it.peer_urls.iter().any(|url| own.contains(url)));
             urls.extend(others.flat_map(|member| list_client_urls(&question, member)));
+        }
+        let is_remote = |url: &String| remote_host_of_url(url).is_some();
+        if !own.iter().any(is_remote) && urls.iter().all(is_remote) {
+            return Err(ReplaceError::LoopbackOnly { url: own.join(",") }.into());
         }
         let ask = async |url: String| {
             let answer = fleet.ask_at(agent, &host.label, std::slice::from_ref(&url)).await?;

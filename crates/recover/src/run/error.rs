@@ -18,6 +18,12 @@ use std::io;
 #[non_exhaustive]
 #[expect(missing_docs, reason = "the message of each variant says what its fields are")]
 pub enum RunError {
+    /// A rollback would split the cluster.
+    #[error("{} joined after this run, and would keep serving the new data", members.join(", "))]
+    Joined {
+        /// Their names.
+        members: Vec<String>,
+    },
     /// A member does not start with its new data.
     #[error("{label}: etcd has exited: {cause}")]
     Exited {
@@ -135,6 +141,7 @@ impl Explain for RunError {
             Self::Replace(error) => error.kind(),
             Self::Overtaken { .. }
             | Self::Elsewhere { .. }
+            | Self::Joined { .. }
             | Self::NoEtcdUser
             | Self::Unfinished { .. }
             | Self::RollingBack { .. }
@@ -155,6 +162,7 @@ impl Explain for RunError {
             Self::Hosts { failures, .. } => {
                 failures.first().map_or(Advice::NONE, HostError::advice)
             }
+            Self::Joined { .. } => advise!("first run `lifeboat recover rollback` on their hosts, or stop etcd there"),
             Self::Exited { .. } => advise!(
                 "fix the cause, then run the same command to resume; `lifeboat recover rollback` \
                  undoes the run"

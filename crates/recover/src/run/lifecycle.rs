@@ -2,7 +2,7 @@
 
 use super::{Fleet, RecoveryRun, RunError};
 use crate::{
-    agent::AgentAnswer,
+    agent::{AgentAnswer, AgentQuestion},
     claim::RunElsewhere,
     journal::{Journal, JournalLineKind, RunState, RunStore},
     plan::RecoveryPlan,
@@ -103,9 +103,29 @@ impl RecoveryRun<'_> {
                     ..
                 }) => Ok(RollbackStage::Complete),
                 Err(error) => Err(error),
-                Ok(()) => self.refuse_if_overtaken().await.map(|()| RollbackStage::Needed(state)),
+                Ok(()) => {
+                    self.refuse_if_overtaken().await?;
+                    self.refuse_if_joined(state).await.map(|()| RollbackStage::Needed(state))
+                }
             },
         }
+    }
+
+    /// Members that have joined since the recovery would keep serving the new data.
+    async fn refuse_if_joined(&self, state: RunState) -> Result<(), RunError> {
+        if state != RunState::Finished
+            || self.plan.absent_hosts.is_empty()
+            || self.plan.is_rancher()
+        {
+            return Ok(());
+        }
+        let hosts = self.fleet.hosts();
+        let question = AgentQuestion::default();
+        let answer = self.fleet.ask_member(&self.plan.agent, &hosts[0].label, question).await;
+        let names = answer.into_iter().filter(|it| it.healthy).flat_map(|it| it.members);
+        let mut members = Vec::from_iter(names.map(|(_, name, _)| name));
+        members.retain(|name| !name.is_empty() && hosts.iter().all(|host| host.label != *name));
+        if members.is_empty() { Ok(()) } else { Err(RunError::Joined { members }) }
     }
 
     /// Makes a finished run final. If it already is, returns how it ended.

@@ -1,7 +1,7 @@
 //! The parts of a replacement in which the cluster itself is asked and changed.
 
 use super::{
-    RecoveryRun, RunError, RunEvent,
+    RecoveryRun, RunError, RunEvent, VerifiedCluster,
     verify::probe_question,
     wait::{ELECTED_SECONDS, WORD_SECONDS, check_exit},
 };
@@ -12,7 +12,8 @@ use crate::{
     build::BuiltData,
     journal::JournalLineKind,
     replace::{LEFT_ALONE, MemberReplacement, write_joining_log},
-    steps::{MemberChange, RunStep, StepKind},
+    setup::StepInputs,
+    steps::{MemberChange, RESUME_BACKUPS, RunStep, StepKind},
 };
 use etcd_schema::MemberId;
 use hosts::{quote_path, spec::ResolvedHost};
@@ -30,13 +31,13 @@ const LOOK: Duration = Duration::from_millis(500);
 const HASHINGS_MAX: u32 = 3;
 
 impl RecoveryRun<'_> {
-    /// Carries out all steps that replace a member and are not done yet. Returns the last answers of the members.
+    /// Carries out all steps that replace a member and are not done yet.
     pub async fn replace_member(
         &self,
         replace: &MemberReplacement,
-    ) -> Result<Vec<(String, AgentAnswer)>, RunError> {
+    ) -> Result<VerifiedCluster, RunError> {
         self.fleet.push_agent(&self.plan.agent).await?;
-        let mut found = Vec::new();
+        let mut found = VerifiedCluster::default();
         self.walk_steps(async |step| {
             match step.kind {
                 StepKind::Member(MemberChange::Remove) => {
@@ -61,7 +62,11 @@ impl RecoveryRun<'_> {
                         .map_err(|source| RunError::Write { path: folder, source })?;
                     self.run_step_on_hosts(step, &BuiltData::default()).await?;
                 }
-                StepKind::Verify => found = self.compare_members(replace, step).await?,
+                StepKind::Verify => found.answers = self.compare_members(replace, step).await?,
+                StepKind::Script if step.id == RESUME_BACKUPS => {
+                    self.resume_backups(step, &BuiltData::default(), &StepInputs::default())
+                        .await?;
+                }
                 StepKind::Script | StepKind::Fetch | StepKind::Kubernetes => {
                     self.run_step_on_hosts(step, &BuiltData::default()).await?;
                 }
@@ -69,6 +74,7 @@ impl RecoveryRun<'_> {
             Ok(())
         })
         .await?;
+        self.collect_notes(&mut found).await;
         Ok(found)
     }
 

@@ -142,6 +142,17 @@ impl Archive {
         Some((path, str::from_utf8(bytes).ok()?))
     }
 
+    /// Turns off `--force-new-cluster` in all text files.
+    pub(super) fn drop_force(&mut self) {
+        for entry in self.0.values_mut() {
+            if let Content::File(bytes) = &mut entry.content
+                && let Ok(text) = str::from_utf8(bytes)
+            {
+                *bytes = String::from_iter(text.split_inclusive('\n').map(drop_force)).into();
+            }
+        }
+    }
+
     pub(super) fn to_overlay(&self) -> FileOverlay {
         let text = |(path, entry): (PathBuf, &Entry)| match &entry.content {
             Content::File(bytes) if bytes.len() <= TEXT_BYTES_MAX => {
@@ -150,5 +161,39 @@ impl Archive {
             _ => None,
         };
         FileOverlay(self.follow_links().into_iter().filter_map(text).collect())
+    }
+}
+
+/// Sets the flag, the variable or the key in a line to false.
+fn drop_force(line: &str) -> String {
+    const NAME: &str = "force-new-cluster";
+    let found = line.to_ascii_lowercase().replace('_', "-").find(NAME);
+    let Some(start) = found.filter(|_| !line.trim_start().starts_with('#')) else {
+        return line.to_owned();
+    };
+    let (name, rest) = line.split_at(start + NAME.len());
+    let value = rest.trim_start_matches(['=', ':', ' ', '"', '\'']);
+    let after = value.trim_start_matches(char::is_alphanumeric);
+    match line[..start].ends_with("--") && !rest.starts_with('=') {
+        true => format!("{name}=false{rest}"),
+        false if after == value => line.to_owned(),
+        false => format!("{}false{after}", &line[..line.len() - value.len()]),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn force_new_cluster_is_turned_off_in_each_syntax() {
+        for (line, expected) in [
+            ("  - --force-new-cluster\n", "  - --force-new-cluster=false\n"),
+            ("etcd --force-new-cluster --name a", "etcd --force-new-cluster=false --name a"),
+            ("'--force-new-cluster=1',", "'--force-new-cluster=false',"),
+            ("ETCD_FORCE_NEW_CLUSTER=\"true\"", "ETCD_FORCE_NEW_CLUSTER=\"false\""),
+            ("force-new-cluster: True\r\n", "force-new-cluster: false\r\n"),
+            ("## --force-new-cluster", "## --force-new-cluster"),
+        ] {
+            assert_eq!(super::drop_force(line), expected);
+        }
     }
 }

@@ -14,10 +14,11 @@ use hosts::{
     ssh::RemoteHost,
     transfer::sha256_of_bytes,
 };
-use repository::{Manifest, listing::Listing};
+use jiff::Timestamp;
+use repository::Manifest;
 use settings::{ClusterSettings, DEFAULT_FILE, Settings};
-use source::RepositoryPoint;
 use std::path::{Path, PathBuf};
+use units::Revision;
 
 /// A member that a host replaces, and its backups with files.
 pub(super) type ReplacedMember<'l> = (Replacement, Vec<&'l Manifest>);
@@ -34,13 +35,12 @@ pub(super) struct PreparedHost {
     connection: Option<ClusterSettings>,
 }
 
-/// Lists the host's backups with files: the last one up to `base`, and then the later ones.
+/// Lists the host's backups with files. `list` returns those that match a rule.
 ///
 /// Files contain the host's address, so they go only to a host that has it. Without a recorded
 /// address, the name decides, unless the cluster has no other host.
 fn list_own<'l>(
-    listing: &'l Listing,
-    base: &Manifest,
+    list: impl Fn(&dyn Fn(&Manifest) -> bool) -> Vec<&'l Manifest>,
     host: &HostReport,
     is_alone: bool,
 ) -> Vec<&'l Manifest> {
@@ -56,16 +56,16 @@ fn list_own<'l>(
         },
         &|it| it.files_host().is_none() && has_name(it) && is_absolute(it),
     ];
-    let mut lists = rules.into_iter().map(|rule| listing.list_nearest_files(base, rule));
-    lists.find(|list| !list.is_empty()).unwrap_or_default()
+    rules.into_iter().map(list).find(|list| !list.is_empty()).unwrap_or_default()
 }
 
 /// Drops the backups before the last one that started up to the point. That one can have finished
 /// after the point's base.
-fn skip_to_point<'l>(mut backups: Vec<&'l Manifest>, point: &RepositoryPoint) -> Vec<&'l Manifest> {
-    let (chosen, base) = (&point.chosen, &point.chosen.backup.manifest);
-    let time = chosen.replay.as_ref().map_or(base.finished, |it| it.until.max(base.finished));
-    let precedes = |it: &&Manifest| it.started <= time && it.etcd.revision <= chosen.revision();
+fn skip_to_point(
+    mut backups: Vec<&Manifest>,
+    (time, revision): (Timestamp, Revision),
+) -> Vec<&Manifest> {
+    let precedes = |it: &&Manifest| it.started <= time && it.etcd.revision <= revision;
     backups.split_off(backups.iter().rposition(precedes).unwrap_or(0))
 }
 
@@ -83,15 +83,17 @@ impl PreparedHost {
         let mut is_renamed = false;
         if let Some((stored, point)) = stored.zip(request.point) {
             let base = &point.chosen.backup.manifest;
+            let list =
+                |rule: &dyn Fn(&Manifest) -> bool| stored.listing.list_nearest_files(base, rule);
             let (replaces, own) = match replaced {
                 Some((replacement, files)) => (Some(replacement), files),
-                None => (None, list_own(&stored.listing, base, &host.report, is_alone)),
+                None => (None, list_own(list, &host.report, is_alone)),
             };
+            let until = point.chosen.replay.iter().map(|it| it.until).fold(base.finished, Ord::max);
+            let point = (until, point.chosen.revision());
             let own = skip_to_point(own, point);
             (host.setup.replaces, host.setup.addresses) = (replaces, addresses.clone());
-            let of_point = skip_to_point(stored.listing.list_nearest_files(base, &|_| true), point)
-                .first()
-                .copied();
+            let of_point = skip_to_point(list(&|_| true), point).first().copied();
             let with_keys = own.iter().find(|it| it.has_keys_of(of_point.unwrap_or(base)));
             if with_keys.is_none() && !own.is_empty() {
                 host.warnings.push(format!(
@@ -107,7 +109,17 @@ impl PreparedHost {
             let mut archive = stored.fetch_for(&host.setup).await?;
             host.setup.replaces.iter_mut().for_each(|it| it.read_endpoint(&archive));
             host.setup.adapted = archive.adapt(&host.setup);
+            let before = (host.report.clone(), host.setup.clone());
             host.plan_files(remote, &archive, request).await?;
+            // The user cannot remove a setting from a backup.
+            if host.setup.start_risks.as_ref().is_some_and(|it| it.forced_by.is_some()) {
+                (host.report, host.setup) = (before.0, HostSetup { drops_force: true, ..before.1 });
+                archive.drop_force();
+                host.plan_files(remote, &archive, request).await?;
+                let name = &host.report.host;
+                host.warnings
+                    .push(format!("{name}: the backup's --force-new-cluster is turned off"));
+            }
             if host.setup.files_from.is_some() {
                 host.plan_certificates(remote, &archive).await?;
             }
@@ -132,16 +144,7 @@ impl PreparedHost {
             self.setup.etcd_version = self.report.etcd.as_ref().and_then(|it| it.version.clone());
             return Ok(());
         }
-        let mut report = visit_host(remote, &self.overlay).await;
-        // Otherwise, each attempt would reinstall the setting that the user was told to remove.
-        if report.etcd.as_ref().is_some_and(|etcd| StartRisks::of(etcd).forced_by.is_some()) {
-            self.overlay.0.retain(|path, text| {
-                let is_forced = text.to_lowercase().replace('_', "-").contains("force-new-cluster");
-                let differs = self.setup.files.get(Path::new(path)) == Some(&FileChange::Replace);
-                !(is_forced && differs && self.setup.files.remove(Path::new(path)).is_some())
-            });
-            report = visit_host(remote, &self.overlay).await;
-        }
+        let report = visit_host(remote, &self.overlay).await;
         // A member's data is newer than any backup, and so are the files of the surviving hosts.
         let peer_urls = |it: &HostReport| it.etcd.as_ref().map(|etcd| etcd.config.peer_urls());
         let has_survived = match report.installations.is_empty() {
@@ -301,4 +304,52 @@ async fn compare_files(
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A backup with the files of h1, when it was the only member, at a loopback address.
+    fn backup(revision: u64, started: i64, finished: i64) -> Manifest {
+        let [started, finished] = [started, finished].map(|it| Timestamp::from_second(it).unwrap());
+        let object = serde_json::json!({"name": "x", "bytes": 1, "sha256": "00"});
+        serde_json::from_value(serde_json::json!({
+            "format": 1, "id": repository::BackupId::new(revision, started), "cluster": "prod",
+            "fence": 1, "tool": "a test", "host": "h1", "started": started, "finished": finished,
+            "source": {"kind": "live", "endpoint": "", "member_id": "1", "member_name": "m1"},
+            "etcd": {
+                "revision": revision, "compact_revision": 0, "hash": 1, "total_key": 1, "live_keys": 1,
+                "hash_kv": {"hash": 1, "compact_revision": 0},
+                "members": [{"id": "1", "name": "m1", "peer_urls": ["http://localhost:2380"]}],
+            },
+            "db": object, "object": object,
+            "include": {"paths": ["/etc/etcd"], "per_host": true, "tar": object, "object": object},
+            "compression": {"format": "zstd", "level": 1, "frame_bytes": 1},
+            "verification": {"at": finished, "digest": true, "tree": true, "hash_kv": true},
+        }))
+        .unwrap()
+    }
+
+    #[test]
+    fn files_without_an_address_go_to_another_host_only_if_it_is_alone() {
+        let stored = backup(5, 1, 2);
+        for (hostname, is_alone, count) in [("h1", false, 1), ("h2", false, 0), ("h2", true, 1)] {
+            let host = HostReport { hostname: hostname.to_owned(), ..HostReport::default() };
+            let own =
+                list_own(|rule| Vec::from_iter(rule(&stored).then_some(&stored)), &host, is_alone);
+            assert_eq!(own.len(), count, "{hostname} {is_alone}");
+        }
+    }
+
+    #[test]
+    fn files_are_those_of_the_last_backup_that_started_before_the_point() {
+        let all = [backup(5, 10, 11), backup(7, 20, 40), backup(9, 50, 51)];
+        for (second, revision, expected) in
+            [(1, 1, 0), (15, 7, 0), (30, 8, 1), (60, 8, 1), (60, 9, 2)]
+        {
+            let point = (Timestamp::from_second(second).unwrap(), Revision(revision));
+            assert_eq!(skip_to_point(all.iter().collect(), point)[0].id, all[expected].id);
+        }
+    }
 }

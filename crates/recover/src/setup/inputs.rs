@@ -93,6 +93,9 @@ impl RecoveryRun<'_> {
                     None => Archive::default(),
                 };
                 archive.adapt(setup);
+                if setup.drops_force {
+                    archive.drop_force();
+                }
                 let mut code = stage_archive(setup, &archive) + &token;
                 let cas = setup.issued.iter().filter_map(|issue| find_ca(&archive, issue));
                 for (name, text) in BTreeMap::from_iter(cas.flatten()) {

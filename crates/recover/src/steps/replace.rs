@@ -1,8 +1,8 @@
 //! The steps that replace one member.
 
 use super::{
-    HostCommands, MemberChange, RunStep, SEND, StepBuilder, StepKind, new_step, script_step,
-    start_client_steps,
+    HostCommands, MemberChange, RESUME_BACKUPS, RunStep, SEND, StepBuilder, StepKind, new_step,
+    script_step, start_client_steps,
 };
 use crate::{plan::RecoveryPlan, replace::MemberReplacement};
 use hosts::{quote, quote_path, service::unit_name, shell::CLAIM_STEP, spec::Service};
@@ -36,6 +36,8 @@ pub(super) fn list_replacement_steps(
         "Lock the hosts for this run",
         builders.iter().map(StepBuilder::claim_host),
     )];
+    // A backup would otherwise store the host's files without the manifests of the stopped pods.
+    steps.push(script_step("pause-backups", "Pause the backups", lost.pause_backups().into_iter()));
     if lost.clients_to_stop().next().is_some() {
         let title = format!("Stop the etcd clients on {name}");
         steps.push(on_lost("stop-clients", title, StepKind::Script, lost.stop_clients()));
@@ -102,6 +104,12 @@ pub(super) fn list_replacement_steps(
     steps.extend(
         start_client_steps(&[lost]).into_iter().filter(|step| !step.id.starts_with("restart-")),
     );
+    steps.push(script_step(
+        RESUME_BACKUPS,
+        "Resume the backups",
+        lost.resume_backups().into_iter(),
+    ));
+    steps.retain(|step| !step.hosts.is_empty());
     steps
 }
 
