@@ -149,7 +149,7 @@ impl ServiceScript<'_> {
     }
 
     /// The file that exists from the first stopped pod until kubelet is restarted.
-    pub(super) fn kubelet_restart_marker(&self) -> String {
+    pub fn kubelet_restart_marker(&self) -> String {
         format!("{}/restart-kubelet", self.run_dir)
     }
 

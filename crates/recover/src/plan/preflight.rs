@@ -206,8 +206,8 @@ impl RecoveryPlan {
                 findings.problems.push(warning);
                 return;
             }
-            // A member is usually replaced because it has lost its data.
-            if self.replace.is_none() || !beside.is_empty() {
+            // The other kinds of run are meant for a host without data.
+            if self.restores_data() || !beside.is_empty() {
                 findings.warnings.push(warning);
             }
         }

@@ -3,7 +3,7 @@
 use super::{
     RecoveryRun, RunError, RunEvent, VerifiedCluster,
     verify::probe_question,
-    wait::{ELECTED_SECONDS, WORD_SECONDS, check_exit},
+    wait::{ELECTED_SECONDS, WORD_SECONDS},
 };
 use crate::{
     agent::{
@@ -227,18 +227,16 @@ impl RecoveryRun<'_> {
         let label = replace.member.clone();
         (self.fleet.watcher)(RunEvent::Begun { label: label.clone() });
         let (mut at, mut moved) = ((0, 0), Instant::now());
-        let (begun, mut checked) = (moved, moved);
+        let (started, mut checked) = (moved, moved);
         loop {
             let Err(why) = self.try_to_promote(replace, step, id).await else {
                 return self.note_done_host(step, &label);
             };
             if checked.elapsed().as_secs() >= WORD_SECONDS {
-                let exit = self.ask_for_exit(self.replaced_host(replace), begun);
+                let exit = self.ask_for_exit(self.replaced_host(replace), started);
                 let question = AgentQuestion { exit, ..AgentQuestion::default() };
-                check_exit(
-                    &label,
-                    &self.fleet.ask_member(&self.plan.agent, &label, question).await?,
-                )?;
+                let answer = self.fleet.ask_member(&self.plan.agent, &label, question).await?;
+                self.check_exits(&[(label.clone(), answer)]).await?;
                 checked = Instant::now();
             }
             let now = self.measure_progress(replace).await?;

@@ -53,7 +53,7 @@ impl RecoveryRun<'_> {
                     None => answers.push((label, answer)),
                 }
             }
-            answers.iter().try_for_each(|(label, answer)| check_exit(label, answer))?;
+            self.check_exits(&answers).await?;
             let waits = answers.iter().filter(|(_, answer)| !answer.healthy);
             let waited_for = |label: &str| waits.clone().any(|(waits, _)| waits == label);
             if waits.clone().next().is_none()
@@ -70,13 +70,34 @@ impl RecoveryRun<'_> {
         }
     }
 
-    /// Selects the exits since shortly before a wait has `begun`. A distribution may restart itself.
-    pub(super) fn ask_for_exit(&self, host: &ResolvedHost, begun: Instant) -> Option<ExitQuestion> {
+    /// Selects the exits since shortly before a wait has `started`. A distribution may restart itself.
+    pub(super) fn ask_for_exit(
+        &self,
+        host: &ResolvedHost,
+        started: Instant,
+    ) -> Option<ExitQuestion> {
         self.plan.platform().is_none().then(|| ExitQuestion {
             service: host.service.clone(),
             mark: self.plan.script_frame(host).run_path().join("started"),
-            within: begun.elapsed() + Duration::from_secs(2 * WORD_SECONDS),
+            within: started.elapsed() + Duration::from_secs(2 * WORD_SECONDS),
         })
+    }
+
+    /// Fails if a member has exited. A kubelet without an API server ignores a corrected manifest,
+    /// so the resumed run must restart it.
+    pub(super) async fn check_exits(
+        &self,
+        answers: &[(String, AgentAnswer)],
+    ) -> Result<(), RunError> {
+        let exit = answers.iter().find_map(|(label, it)| Some((label.clone(), it.exit.clone()?)));
+        let Some((label, cause)) = exit else { return Ok(()) };
+        for (host, remote) in self.fleet.present_hosts().filter(|(host, _)| is_pod(host)) {
+            let run_dir = self.plan.script_frame(host).run_dir();
+            let marker = ServiceScript::new(&host.service, &run_dir).kubelet_restart_marker();
+            // etcd's error matters more than a failure of this.
+            let _ = remote.run_script(&format!("touch {marker}\n")).await;
+        }
+        Err(RunError::Exited { label, cause })
     }
 
     /// Finds members whose etcd uses another data directory than the run has filled. It would be pointless to wait for them.
@@ -102,11 +123,6 @@ impl RecoveryRun<'_> {
         });
         join_all(asking).await.into_iter().flatten().collect()
     }
-}
-
-pub(super) fn check_exit(label: &str, answer: &AgentAnswer) -> Result<(), RunError> {
-    let exited = |cause| Err(RunError::Exited { label: label.to_owned(), cause });
-    answer.exit.clone().map_or(Ok(()), exited)
 }
 
 fn is_pod(host: &ResolvedHost) -> bool {

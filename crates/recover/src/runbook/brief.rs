@@ -45,9 +45,11 @@ pub fn render_brief(
     rows.push(("stops", describe_stop(plan)));
     rows.extend(describe_setups(plan, false));
     let absent = plan.absent_hosts.join(", ");
-    rows.extend((!absent.is_empty()).then(|| {
-        ("you must", format!("add {absent} to the cluster afterwards; the result shows how"))
-    }));
+    rows.extend(
+        (!absent.is_empty()).then(|| {
+            ("left out", format!("{absent}; the result shows how to add them afterwards"))
+        }),
+    );
     let limit = match &plan.replace {
         Some(replace) if replace.old.is_some() => "it cannot undo the removal",
         _ => "old data and files are kept",
