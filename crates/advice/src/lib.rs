@@ -9,6 +9,8 @@
 //! | [`FailureKind`] | exit code | reason in metrics | reason of a condition |
 //! | [`Means`] | flag | setting | field of an object |
 //!
+//! A command in an advice is a [`Suggestion`]. The [`Selection`] of its finding adds the repository, cluster and key.
+//!
 //! ```
 //! use advice::{Means, advise};
 //!
@@ -21,10 +23,14 @@
 mod kind;
 mod means;
 mod quote;
+mod selection;
+mod suggestion;
 
 pub use kind::FailureKind;
 pub use means::Means;
 pub use quote::{controls_terminal, quote, quote_bytes, quote_local_path};
+pub use selection::Selection;
+pub use suggestion::{Suggestion, Verb};
 
 use std::error::Error;
 
@@ -41,7 +47,14 @@ pub trait Explain: Error {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Advice {
     ways: &'static [WayOut],
-    about: Option<String>,
+    details: Option<Box<Details>>,
+}
+
+/// What only one occurrence of an error knows.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct Details {
+    values: Vec<String>,
+    selection: Selection,
 }
 
 /// One thing that a person can do.
@@ -64,12 +77,20 @@ impl Advice {
             assert!(!names_flag(ways[at].what), "an advice names a flag: it needs a `Means`");
             at += 1;
         }
-        Self { ways, about: None }
+        Self { ways, details: None }
     }
 
-    /// Puts something that only this error knows, as the name of a run, where the words have `{}`.
-    pub fn about(self, what: impl Into<String>) -> Self {
-        Self { about: Some(what.into()), ..self }
+    /// Adds the value of the next `{}`, such as the name of a run.
+    pub fn about(mut self, what: impl Into<String>) -> Self {
+        self.details.get_or_insert_default().values.push(what.into());
+        self
+    }
+
+    /// Adds to what its commands select. Earlier calls take precedence.
+    pub fn selecting(&self, more: &Selection) -> Self {
+        let mut details = self.details.clone().unwrap_or_default();
+        details.selection = details.selection.or(more);
+        Self { ways: self.ways, details: Some(details) }
     }
 
     /// Whether one of the ways out is by that means.
@@ -83,11 +104,8 @@ impl Advice {
             None => Some(way.what.to_owned()),
             Some(means) => Some(format!("{}: {}", way.what, name(means)?)),
         });
-        let text = ways.collect::<Vec<_>>().join(", or ");
-        match &self.about {
-            Some(what) => text.replace("{}", what),
-            None => text,
-        }
+        let details = self.details.clone().unwrap_or_default();
+        details.selection.complete(&ways.collect::<Vec<_>>().join(", or "), &details.values)
     }
 }
 

@@ -166,9 +166,9 @@ pub(crate) fn describe_repositories(
             tracing::warn!(repository = repository.name, error, "the console has no identity");
             Identities::none()
         }),
-        flags: ["--config", &path.to_string_lossy(), "--repo", &repository.name]
-            .map(String::from)
-            .into(),
+        selection: advice::Selection::default()
+            .with("config", [path.as_os_str().as_encoded_bytes()])
+            .with("repo", [&repository.name]),
     });
     ConsoleOptions {
         repositories: repositories.collect(),

@@ -177,7 +177,7 @@ impl Explain for OfflineError {
             ),
             Self::Point(error) if error.is_in_future() => advise!(
                 "choose a revision in that range",
-                "if a repair rolled the member back, undo it: `lifeboat repair DIR --undo`"
+                "if a repair rolled the member back, undo it: `lifeboat repair DATA_DIR --undo`"
             ),
             Self::Point(_) => advise!(
                 "list the changes with `lifeboat log DIR`",

@@ -5,7 +5,7 @@ use crate::{
     diagnosis::is_explained,
     facts::{MemberFacts, Observations},
     files::Layout,
-    finding::{Cause, Finding, Step},
+    finding::{Cause, Finding, Step, only_if},
     live::{self, FaultKind, ListedMember},
     local::LocalMember,
     process::{LIMIT, OpenFile, identify, with_limit},
@@ -258,7 +258,7 @@ fn report_scheme(
 
 fn update_member(etcdctl: &str, listed: &ListedMember, urls: &str) -> Step {
     let command = format!("{etcdctl} member update {} --peer-urls={}", listed.id, quote(urls));
-    Step::run("if the new address is correct, update the member list", command)
+    Step::run("put the new address in the member list", command)
 }
 
 fn report_stale_urls(
@@ -293,14 +293,18 @@ fn report_stale_urls(
     let revert =
         format!("make it listen on {old} again, restore that URL in {place}, and restart it");
     let cure = match others.first() {
-        Some((server, _)) => vec![
-            update_member(&seen.etcdctl(server), listed, &new).on(server),
-            Step::manual(format!("otherwise, {revert}")),
-        ],
+        Some((server, _)) => [
+            vec![update_member(&seen.etcdctl(server), listed, &new).on(server)],
+            only_if("the new address is wrong", [Step::manual(revert)]),
+        ]
+        .concat(),
         None => {
             let revert = format!("the member list can change only with quorum: {revert}");
-            let condition = "only if the old addresses of a majority are gone for good";
-            [Step::manual(revert)].into_iter().chain(rebuild_from_member(seen, condition)).collect()
+            let condition = "the old addresses of a majority are gone for good";
+            [Step::manual(revert)]
+                .into_iter()
+                .chain(only_if(condition, rebuild_from_member(seen)))
+                .collect()
         }
     };
     let effect = "its peers cannot connect to it or send it a snapshot, and log `prober detected unhealthy status`";

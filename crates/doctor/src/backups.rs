@@ -1,9 +1,10 @@
 //! The cluster, compared with its backups.
 
 use crate::{
-    facts::Observations,
-    finding::{Cause, Finding, Step},
+    facts::{MemberFacts, Observations},
+    finding::{Cause, Finding, Step, only_if},
 };
+use advice::Verb;
 use jiff::SignedDuration;
 use repository::{
     lineage::{Observation, is_bump, is_mass_deletion},
@@ -20,16 +21,12 @@ const HISTORY_AGE_MIN: SignedDuration = SignedDuration::from_mins(1);
 pub struct BackupFacts {
     /// The report for this cluster alone.
     pub report: StatusReport,
-    /// The command that prints the report.
-    pub command: String,
-    /// The command that takes a backup, without connection flags.
-    pub backup_command: String,
-    /// Whether that command finds the endpoints in the config file.
+    /// Whether a backup finds the endpoints in the config file.
     pub is_configured: bool,
 }
 
 pub(crate) fn diagnose(seen: &Observations, findings: &mut Vec<Finding>) {
-    let Some(BackupFacts { report, command, .. }) = &seen.backups else { return };
+    let Some(BackupFacts { report, .. }) = &seen.backups else { return };
     let live = seen.serving().map(|(_, state)| state.revision).max();
     let mut losses = report.clusters.iter().filter_map(|status| find_loss(seen, status, live?));
     let difference = || report.clusters.iter().find_map(|status| report_difference(seen, status));
@@ -42,7 +39,7 @@ pub(crate) fn diagnose(seen: &Observations, findings: &mut Vec<Finding>) {
         findings.push(
             Finding::new(Cause::NoRecentBackup, "the cluster's backups need attention")
                 .evidence(problems.iter().map(|problem| problem.message.clone()))
-                .cure([Step::run("see the details and their hints", command)]),
+                .cure([seen.suggest("see the details and their hints", &Verb::Status.alone())]),
         );
     }
 }
@@ -54,20 +51,14 @@ fn find_loss(seen: &Observations, status: &ClusterStatus, live: Revision) -> Opt
     {
         // The next backup ends the loss of a cluster that has been restored.
         let is_restored = is_bump(fallen.newest_revision, live);
-        let backup = seen.invocation.backup_flags.as_deref().unwrap_or_default();
-        let mut command = seen.recover_command("run", backup);
-        if !loss.is_certain() {
-            command = format!("{command} --at {}", loss.name_last_good_point());
-        }
-        // The cluster has quorum, which only a distribution's printed procedure does not check.
-        let flag = if seen.has_only_procedure() { "" } else { " --allow-healthy" };
-        let restore = Step::run("restore the last point before the loss", command + flag);
-        let mut finding = report_loss(seen, loss.to_string(), restore);
-        if live >= loss.last_good_revision() {
+        let (good, point) = (loss.last_good_revision(), loss.name_last_good_point());
+        let mut cure = restore(seen, status, good, Some(&point));
+        if live >= good {
             // The backup after the loss may be of one emptied member, which has rejoined since.
-            let first = "first take a backup, and continue only if doctor still reports the loss";
-            finding.cure.insert(0, back_up(seen, first));
+            cure = only_if("doctor still reports the loss after that", cure);
+            cure.insert(0, back_up(seen, "take a backup, which compares the data"));
         }
+        let finding = report_loss(seen, loss.to_string(), cure);
         return (!is_restored).then_some(finding);
     }
     // A backup that ended during the examination may be ahead of what the members reported.
@@ -85,15 +76,8 @@ fn find_loss(seen: &Observations, status: &ClusterStatus, live: Revision) -> Opt
     // Between clusters, `latest` is decided by time.
     let earlier = (status.fallen.as_ref())
         .filter(|fallen| latest.is_some_and(|latest| latest.revision < fallen.highest_revision));
-    let restore = earlier.map_or_else(
-        || seen.restore_cluster(),
-        |fallen| {
-            Step::manual(format!(
-                "restore backup {}, or a later time before the loss, but not `latest` (see docs/runbook.md)",
-                fallen.highest
-            ))
-        },
-    );
+    let restore =
+        restore(seen, status, revision, earlier.map(|it| it.highest.to_string()).as_deref());
     let stored = Observation { revision, ..Observation::default() };
     let id = seen.serving().next()?.1.cluster_id.to_string();
     (!backup::is_continued_by(stored, live, &id)).then(|| report_loss(seen, evidence, restore))
@@ -122,21 +106,61 @@ fn report_difference(seen: &Observations, status: &ClusterStatus) -> Option<Find
 pub(crate) fn back_up(seen: &Observations, text: &str) -> Step {
     let live = seen.serving().find_map(|(member, _)| member.live.as_ref());
     match seen.backups.as_ref().zip(live).filter(|_| seen.cluster_file.is_none()) {
-        Some((backups, _)) if backups.is_configured => Step::run(text, &backups.backup_command),
-        Some((backups, live)) => {
-            Step::run(text, format!("{} {}", backups.backup_command, live.client_flags))
-        }
+        Some((backups, _)) if backups.is_configured => seen.suggest(text, &Verb::Backup.alone()),
+        Some((_, live)) => seen.suggest(text, &Verb::Backup.alone().and_quoted(&live.client_flags)),
         None => Step::manual(text),
     }
 }
 
-fn report_loss(seen: &Observations, evidence: String, restore: Step) -> Finding {
-    let back_up = back_up(seen, "then take a backup, which ends the report of the loss");
-    let confirm = "or, if you reset or rolled back the cluster on purpose, take a backup, and \
-                   confirm the change as `lifeboat status` describes";
+/// Brings back the data up to revision `good`, from the source that loses the least.
+fn restore(
+    seen: &Observations,
+    status: &ClusterStatus,
+    good: Revision,
+    at: Option<&str>,
+) -> Vec<Step> {
+    let own = seen.listed_members().iter().flat_map(|listed| &listed.peer_urls);
+    let is_configured = seen.backups.as_ref().is_some_and(|it| it.is_configured);
+    let is_own =
+        status.peer_urls.is_empty() || own.into_iter().any(|url| status.peer_urls.contains(url));
+    let outside = |it: &&MemberFacts| !seen.serving().any(|(member, _)| member.name == it.name);
+    let revision =
+        |it: &&MemberFacts| it.state().map(|it| it.revision).or(it.data.position().map(|it| it.1));
+    let survivor = seen.members.iter().filter(outside).max_by_key(revision);
+    let mut steps = if let Some(member) = survivor.filter(|it| revision(it) >= Some(good)) {
+        seen.rebuild_running(member)
+    } else {
+        // The cluster has quorum, which only a distribution's printed procedure does not check.
+        let flag = seen
+            .platform()
+            .is_none_or(hosts::platform::is_recoverable)
+            .then_some("--allow-healthy");
+        let command = Verb::Recover.with(at.iter().flat_map(|at| ["--at", at])).and(flag);
+        seen.recover("restore the last point before the loss", command, None, &[])
+    };
+    steps.push(back_up(seen, "take a backup, which ends the report of the loss"));
+    if !is_own && !is_configured {
+        let urls = status.peer_urls.join(", ");
+        steps = only_if(&format!("this etcd replaces the backups' members at {urls}"), steps);
+    }
+    let unseen = Vec::from_iter(
+        seen.members.iter().filter(|it| it.is_unseen()).filter_map(MemberFacts::examine_host),
+    );
+    match unseen.is_empty() {
+        true => steps,
+        false => [unseen, only_if("no member has the lost data", steps)].concat(),
+    }
+}
+
+fn report_loss(seen: &Observations, evidence: String, cure: Vec<Step>) -> Finding {
+    let confirm = "take a backup, and run the confirmation that this prints";
     Finding::new(Cause::DataLost, "the cluster has lost data that its backups have")
         .evidence([evidence])
-        .cure([restore, back_up, Step::manual(confirm)])
+        .cure(cure)
+        .alternative(
+            "you reset or rolled back the cluster on purpose",
+            [seen.suggest(confirm, &Verb::Status.alone())],
+        )
 }
 
 #[cfg(test)]
@@ -184,12 +208,7 @@ mod tests {
             clusters: vec![status],
             unconfigured: Vec::new(),
         };
-        seen.backups = Some(BackupFacts {
-            report,
-            command: String::new(),
-            backup_command: String::new(),
-            is_configured: true,
-        });
+        seen.backups = Some(BackupFacts { report, is_configured: true });
         seen
     }
 
@@ -220,19 +239,42 @@ mod tests {
         seen.backups.as_mut().unwrap().report.clusters[0].peer_urls =
             vec!["https://a:2380".to_owned(), "https://b:2380".to_owned()];
         let replace = "lifeboat recover replace";
-        let restore = "lifeboat recover run c.yaml --backup REPOSITORY_OR_FILE";
-        seen.assert_findings("data_lost", &[replace, restore]);
+        let restore = "lifeboat recover run c.yaml --allow-healthy";
+        seen.assert_findings("data_lost", &[replace, restore, "lifeboat status"]);
     }
 
     #[test]
     fn data_is_lost_if_settled_history_or_a_backup_from_before_a_fall_is_ahead() {
-        let restore = ["lifeboat recover run c.yaml --backup REPOSITORY_OR_FILE"];
+        let restore = ["lifeboat recover run c.yaml --allow-healthy", "lifeboat status"];
         observe(100, 600, None).assert_findings("", &[]);
         observe(101, 5, None).assert_findings("", &[]);
         observe(101, 600, None).assert_findings("data_lost", &restore);
         observe(500, 5, Some(500)).assert_findings("data_lost", &restore);
-        observe(100, 5, Some(500))
-            .assert_findings("data_lost", &[])
-            .assert_mentions(&["500-20260101T000000Z", "not `latest`"]);
+        let earlier = format!(
+            "lifeboat recover run c.yaml --at {:020}-20260101T000000Z --allow-healthy",
+            500
+        );
+        observe(100, 5, Some(500)).assert_findings("data_lost", &[&earlier, restore[1]]);
+    }
+
+    #[test]
+    fn no_member_is_told_to_join_a_cluster_that_has_lost_its_data() {
+        for (revision, source) in
+            [(1, "--allow-healthy"), (200, "--allow-healthy"), (500, "--from-member m3")]
+        {
+            let mut seen = Observations {
+                backups: observe(500, 600, None).backups,
+                ..Observations::healthy(3)
+            };
+            let state = seen.states_mut().last().unwrap();
+            (state.cluster_id, state.revision) = (etcd_schema::ClusterId(2), Revision(revision));
+            let restore = format!("lifeboat recover run c.yaml {source}");
+            let found =
+                seen.assert_findings("data_lost, other_cluster m3", &[&restore, "lifeboat status"]);
+            assert_eq!(
+                (found.findings[1].follows_from, found.findings[1].cure.len()),
+                (Some(Cause::DataLost), 0)
+            );
+        }
     }
 }

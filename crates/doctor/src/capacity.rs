@@ -45,6 +45,11 @@ impl Load {
         }
     }
 
+    /// One large write can raise the alarm well below the quota.
+    pub(crate) fn has_room(&self) -> bool {
+        self.quota_bytes.is_some_and(|quota| self.file_bytes <= quota / 5 * 3)
+    }
+
     fn is_near_quota(&self) -> bool {
         self.quota_bytes.is_some_and(|quota| self.file_bytes >= quota / 100 * QUOTA_WARNING_PERCENT)
     }

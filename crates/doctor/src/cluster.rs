@@ -3,11 +3,11 @@
 use crate::{
     diagnosis::is_explained,
     facts::{MemberFacts, Observations},
-    finding::{Cause, Finding, Step},
+    finding::{Cause, Finding, Step, only_if},
     live::{FaultKind, ListedMember, LiveFacts},
 };
+use advice::Verb;
 use etcd_live::HashVote;
-use hosts::quote;
 
 /// Finds running members that hold other data than the rest of their cluster.
 pub(crate) fn diagnose_data(seen: &Observations, findings: &mut Vec<Finding>) {
@@ -62,7 +62,9 @@ fn compare_hashes(seen: &Observations) -> Vec<Finding> {
         (None, []) if vote.differ && hashes.len() == members => {
             Finding::new(Cause::DataDiffers, "members hold different data, and no majority agrees")
                 .cure([Step::manual("find the member whose data is correct")])
-                .cure(seen.rebuild_running("MEMBER", ""))
+                .cure(hashes.iter().flat_map(|(it, _)| {
+                    only_if(&format!("{} has the correct data", it.name), seen.rebuild_running(it))
+                }))
         }
         _ => Finding::new(
             Cause::DataDiffers,
@@ -95,7 +97,9 @@ pub(crate) fn diagnose_availability(seen: &Observations, findings: &mut Vec<Find
             let step = Step::manual(
                 "check that the host is on, and that SSH and sudo work without a prompt; if they do, run `lifeboat doctor` there",
             );
-            findings.push(finding.evidence([error.clone()]).cure([step]));
+            findings.push(
+                finding.evidence([error.clone()]).cure([step]).cure(remove_if_gone(seen, member)),
+            );
         }
         let is_new = never_started.iter().any(|listed| member.is(listed));
         if !is_explained(findings, member) && !is_new && !is_out_of_reach(seen, member) {
@@ -103,7 +107,7 @@ pub(crate) fn diagnose_availability(seen: &Observations, findings: &mut Vec<Find
         }
     }
     for listed in list_unqueried(seen).filter(|listed| seen.is_linked(listed.id) == Some(false)) {
-        let member = MemberFacts { name: listed.name.clone(), ..MemberFacts::default() };
+        let member = MemberFacts::named(&listed.name);
         let finding = Finding::about(&member, Cause::MemberDown, "is down");
         let evidence = format!("no member is connected to {}", listed.peer_urls.join(", "));
         findings.push(finding.evidence([evidence]).cure(start_or_replace(seen, &member)));
@@ -191,9 +195,7 @@ fn report_failure(seen: &Observations, member: &MemberFacts) -> Option<Finding> 
     let about = |cause, predicate| {
         Finding::about(member, cause, predicate).evidence([fault.message.clone()])
     };
-    let examine_host = member.local.is_none().then(|| {
-        Step::manual("to find the cause, run `lifeboat doctor` on its host, or pass a cluster file")
-    });
+    let examine_host = member.examine_host();
     Some(match fault.kind {
         // These are reported once for all members.
         FaultKind::Denied | FaultKind::Tls => return None,
@@ -221,12 +223,9 @@ fn report_failure(seen: &Observations, member: &MemberFacts) -> Option<Finding> 
                 )])
                 .cure(examine_host)
         }
-        FaultKind::Silent if member.is_unseen() && !has_quorum => {
+        FaultKind::Silent if member.is_unseen() => {
             about(Cause::MemberDown, "cannot be reached from here")
-                .cure([Step::manual(
-                    "check that its host is on, and the network and firewalls in between",
-                )])
-                .cure(examine_host)
+                .cure(start_or_replace(seen, member))
         }
         FaultKind::Silent | FaultKind::Hangs if !has_quorum => {
             let wait = "a starting etcd responds only once it has quorum; if the other members run, check its host, disk and network";
@@ -242,19 +241,33 @@ fn report_failure(seen: &Observations, member: &MemberFacts) -> Option<Finding> 
             about(Cause::MemberDown, "runs, but refuses connections at its client URL")
                 .cure([Step::manual(step)])
         }
-        FaultKind::Refused => about(Cause::MemberDown, "is down")
-            .cure(examine_host)
-            .cure(start_or_replace(seen, member)),
+        FaultKind::Refused => {
+            about(Cause::MemberDown, "is down").cure(start_or_replace(seen, member))
+        }
     })
 }
 
+/// A member is started only after its data was examined: emptied members can form a second cluster.
 fn start_or_replace(seen: &Observations, member: &MemberFacts) -> Vec<Step> {
-    let mut steps = vec![member.start()];
-    if seen.has_quorum() == Some(true) {
-        let condition = "only if it fails with `tocommit … out of range`, or its host is lost: ";
-        steps.extend(seen.replace_member(member).into_iter().map(|step| step.prefixed(condition)));
-    }
-    steps
+    let (first, alternative) = match member.examine_host() {
+        Some(examine) => (examine, remove_if_gone(seen, member)),
+        None if seen.has_quorum() == Some(true) => {
+            let condition = "it fails with `tocommit … out of range`";
+            (member.start(), only_if(condition, seen.replace_member(member)))
+        }
+        None => (member.start(), Vec::new()),
+    };
+    [vec![first], alternative].concat()
+}
+
+fn remove_if_gone(seen: &Observations, member: &MemberFacts) -> Vec<Step> {
+    let text = "remove the member, so that a new one can join; no data is lost";
+    let listed = seen.listed_members().iter().find(|listed| member.is(listed));
+    let remove = listed.and_then(|listed| match seen.platform() {
+        Some(platform) => Some(Step::manual(hosts::platform::replace_advice(platform))),
+        None => seen.change_member(text, "remove", listed),
+    });
+    only_if("its host is gone for good", remove.filter(|_| seen.has_quorum() == Some(true)))
 }
 
 fn report_never_started(seen: &Observations, listed: &ListedMember) -> Finding {
@@ -262,12 +275,11 @@ fn report_never_started(seen: &Observations, listed: &ListedMember) -> Finding {
     let voters = seen.listed_members().iter().filter(|listed| !listed.is_learner).count();
     let mut evidence = vec![format!("member {} has no name in the member list", listed.id)];
     let mut cure = vec![Step::manual("start that member with --initial-cluster-state=existing")];
-    if let Some((member, _)) = seen.serving().next() {
-        let remove = format!("{} member remove {}", seen.etcdctl(member), listed.id);
-        cure.push(Step::run("or, if it was added by mistake, remove it", remove).on(member));
+    if let Some(remove) = seen.change_member("remove it", "remove", listed) {
+        cure.extend(only_if("it was added by mistake", [remove]));
     } else if !listed.is_learner {
         evidence.push(format!("quorum now needs {} of {voters} members", voters / 2 + 1));
-        cure.extend(rebuild_from_member(seen, "or, if it cannot start and there is no quorum"));
+        cure.extend(only_if("it cannot start", rebuild_from_member(seen)));
     }
     Finding::new(
         Cause::MemberNeverStarted,
@@ -283,19 +295,24 @@ fn report_no_quorum(seen: &Observations, causes: &[Finding]) -> Finding {
     let count =
         format!("{running} of {voters} members respond, and quorum needs {}", voters / 2 + 1);
     let leaderless = seen.responding().filter(|(_, state)| state.leader.is_none());
-    let first = if causes.iter().any(|it| it.cause < Cause::NoQuorum) {
-        "cure the causes above first"
-    } else if !is_certain {
-        "run doctor on the host of another member; if the cluster serves there, repair the network of this host"
-    } else if running * 2 > voters
-        || causes.iter().any(|it| it.cause == Cause::PeerUnreachable)
-            && seen.members.iter().all(|it| it.fault() != Some(FaultKind::Refused))
-    {
-        "check the network, the firewall and the certificates between the peer ports"
-    } else {
-        "bring back the members that do not respond (see below); that loses no data"
+    let down =
+        causes.iter().filter(|it| matches!(it.cause, Cause::MemberDown | Cause::HostUnreachable));
+    let is_stopped = |finding: &Finding| {
+        let mut own = seen.members.iter().filter(|it| finding.member.as_ref() == Some(&it.name));
+        own.any(|it| it.log.has_exited() || it.fault() != Some(FaultKind::Hangs))
     };
-    let doubt = seen.members.iter().any(MemberFacts::is_unseen).then(|| {
+    // A member that hangs may only be waiting for the others.
+    let is_urgent = |it: &&Finding| is_stopped(it) || !seen.has_absent_member();
+    let mut first: Vec<_> = down.filter(is_urgent).flat_map(|it| it.cure.clone()).collect();
+    first.extend(list_unqueried(seen).filter_map(|it| MemberFacts::named(&it.name).examine_host()));
+    first.dedup();
+    if first.is_empty() || running * 2 > voters {
+        first.push(Step::manual(match causes.iter().any(|it| it.cause < Cause::NoQuorum) {
+            true => "cure the causes above first",
+            false => "check the network, the firewall and the certificates between the peer ports",
+        }));
+    }
+    let doubt = (!is_certain).then(|| {
         "this host may be cut off from the members that do not respond, and they may still serve".to_owned()
     });
     // With these causes, all members may be intact.
@@ -316,19 +333,23 @@ fn report_no_quorum(seen: &Observations, causes: &[Finding]) -> Finding {
     };
     let is_majority_intact = seen.members.iter().filter(is_intact).count() * 2 > voters;
     let rebuild = (!is_majority_intact && !causes.iter().any(only_disconnects))
-        .then(|| rebuild_from_member(seen, "only if a majority is lost for good"));
+        .then(|| rebuild_from_member(seen));
+    let rebuild = rebuild.into_iter().flatten().map(|step| Step {
+        only_if: step.only_if.or(Some("a majority cannot start again".to_owned())),
+        ..step
+    });
     let view = if is_certain { "" } else { ", as seen from here" };
     Finding::new(Cause::NoQuorum, format!("the cluster has no quorum{view}"))
         .evidence([count])
         .evidence(leaderless.map(|(member, _)| format!("{} has no leader", member.name)))
         .evidence(doubt)
-        .cure([Step::manual(first)])
-        .cure(rebuild.into_iter().flatten())
+        .cure(first)
+        .cure(rebuild)
 }
 
-/// Rebuilds the cluster from the member with the latest data. Members that were not seen are
-/// omitted, unless they are enough to have a quorum of their own.
-pub(crate) fn rebuild_from_member(seen: &Observations, condition: &str) -> Vec<Step> {
+/// Rebuilds the cluster from the member with the latest data. If some members were not seen, this
+/// is an alternative that omits them. `recover` refuses it if they turn out to have quorum.
+pub(crate) fn rebuild_from_member(seen: &Observations) -> Vec<Step> {
     let unseen = seen.members.iter().filter(|it| it.is_unseen()).map(|it| &it.name);
     let unseen = unseen.chain(list_unqueried(seen).map(|listed| &listed.name));
     let unseen: Vec<_> = unseen.chain(&seen.unexamined).map(String::as_str).collect();
@@ -337,36 +358,33 @@ pub(crate) fn rebuild_from_member(seen: &Observations, condition: &str) -> Vec<S
             || member.data.last_index().is_some() && !crate::data::is_foreign(seen, member)
     };
     let survivors: Vec<_> = seen.members.iter().filter(has_data).collect();
-    let names = unseen.join(", ");
-    let voters = seen.listed_members().iter().filter(|listed| !listed.is_learner).count();
     // A member that accepts connections is not gone: it may only be waiting for quorum.
     let runs = seen.members.iter().any(|it| it.is_unseen() && it.fault() == Some(FaultKind::Hangs));
-    if !unseen.is_empty() && (unseen.len() * 2 > voters || runs || survivors.is_empty()) {
-        return vec![Step::manual(format!(
-            "{condition}, see docs/runbook.md; first check the state of {names} on the hosts themselves"
-        ))];
+    if runs || seen.members.iter().all(MemberFacts::is_unseen) {
+        return Vec::new();
     }
-    // `recover` compares the raft terms and indexes of the data itself.
-    let (source, name) = match survivors[..] {
-        [] => return vec![seen.restore_cluster().prefixed(&format!("{condition}, "))],
-        [only] if seen.cluster_file.is_some() => {
-            (format!("the data of {}", only.name), only.etcd_name())
+    let progress = |it: &&MemberFacts| it.state().map(|it| it.raft_index).or(it.data.last_index());
+    let steps = match survivors.iter().copied().rev().max_by_key(progress) {
+        None => seen.restore_cluster(&unseen),
+        Some(latest) => {
+            // With access to all hosts, `recover` compares the raft terms too.
+            let is_named = survivors.len() == 1 && seen.cluster_file.is_some();
+            let from = ["--from-member", if is_named { latest.etcd_name() } else { "newest" }];
+            let text = "rebuild the cluster from the latest surviving data";
+            seen.recover(text, Verb::Recover.with(from), Some(latest), &unseen)
         }
-        _ => ("the latest surviving data".to_owned(), "newest"),
     };
-    let from = format!("--from-member {}", quote(name));
     if unseen.is_empty() {
-        let text = format!("{condition}, rebuild the cluster from {source} (see docs/runbook.md)");
-        return vec![Step::run(text, seen.recover_command("run", &from))];
+        return steps;
     }
-    let edit = seen.cluster_file.as_ref().map(|file| {
-        Step::manual(format!("{condition}, remove the host of {names} from {}", file.display()))
-    });
-    let text = format!(
-        "{condition}, rebuild the cluster without {names} from {source}; etcd must then stay stopped there"
-    );
-    let present = seen.members.iter().filter(|it| !it.is_unseen());
-    edit.into_iter().chain([Step::run(text, seen.recover_on(present, &from))]).collect()
+    let names = unseen.join(", ");
+    let edit = seen
+        .cluster_file
+        .iter()
+        .map(|file| Step::manual(format!("remove {names} from {}", file.display())));
+    let condition =
+        format!("the host or the data of {names} is gone for good, and etcd stays stopped there");
+    only_if(&condition, edit.chain(steps))
 }
 
 #[cfg(test)]

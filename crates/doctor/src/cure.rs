@@ -2,17 +2,17 @@
 
 use crate::{
     facts::{MemberFacts, Observations},
-    finding::Step,
-    live::{ListedMember, address},
+    finding::{Step, only_if},
+    live::ListedMember,
 };
+use advice::{Selection, Suggestion, Verb};
 use hosts::{
-    discover::{HOST_PLACEHOLDER, host_of_platform_member, host_of_url, remote_host_of_url},
     platform::{Platform, replace_advice},
     quote,
-    service::STOP_ETCD_POD,
     spec::Service,
 };
-use std::collections::BTreeSet;
+
+mod rebuild;
 
 impl ListedMember {
     /// A `lifeboat restore` of `source` for a cluster of only this member.
@@ -35,40 +35,59 @@ impl Observations {
             .or(member.data.name())
             .or(listed.map(|it| it.name.as_str()))
             .filter(|name| !name.is_empty());
-        let name = name.map_or("MEMBER".to_owned(), quote);
         let text = "replace the member; the others lose no writes, and its old data is kept, but not merged";
         let step = match self.platform() {
             Some(platform) => {
                 Step::manual(format!("replace the member: {}", replace_advice(platform)))
             }
             None if self.cluster_file.is_none() => self.replace_on_host(member, text),
-            None => Step::run(text, self.recover_command("replace", &name)),
+            None => self.suggest(text, &Verb::Replace.with([name.unwrap_or(&member.name)])),
         };
         match self.has_quorum() {
-            Some(true) => self.prepare_replacement(member).into_iter().chain([step]).collect(),
-            _ if self.listed_members().len() == 1 => vec![self.restore_cluster()],
-            Some(false) => vec![step.prefixed("once the cluster has quorum, ")],
-            None => vec![step.prefixed("if the other members have quorum, ")],
+            Some(true) => self.prepare_replacement(member, step),
+            _ if self.listed_members().len() == 1 => self.restore_cluster(&[]),
+            _ => only_if("the other members have quorum", [step]),
         }
+    }
+
+    /// A command for the examined cluster.
+    pub(crate) fn suggest(&self, text: impl Into<String>, command: &Suggestion) -> Step {
+        let file = self.cluster_file.iter().map(|file| file.as_os_str().as_encoded_bytes());
+        let selection = self.invocation.selection.clone().with(Selection::CLUSTER_FILE, file);
+        Step { verb: Some(command.verb), ..Step::run(text, selection.render(command)) }
     }
 
     /// The replacement that needs no cluster file, and runs on the member's own host.
     pub(crate) fn replace_on_host(&self, member: &MemberFacts, text: &str) -> Step {
-        let mut command = "lifeboat recover replace".to_owned();
-        command.extend(self.invocation.cluster.iter().map(|name| format!(" --cluster {name}")));
-        Step { host: member.name_other_host(), ..Step::run(text, command) }
+        Step { host: member.name_other_host(), ..self.suggest(text, &Verb::Replace.alone()) }
+    }
+
+    /// Stops the member, repairs its data directory, and starts it.
+    pub(crate) fn repair(&self, member: &MemberFacts, text: &str) -> [Step; 3] {
+        let local = member.local.as_ref();
+        let wal = local.and_then(|local| local.wal_dir.as_ref()?.to_str());
+        let repair = Verb::Repair.with([crate::data::directory(member)]);
+        let repair = repair.and(wal.into_iter().flat_map(|dir| ["--wal-dir", dir]));
+        [member.stop(), self.suggest(text, &repair).on(member), member.start()]
+    }
+
+    /// Removes or promotes a member, through one that serves.
+    pub(crate) fn change_member(
+        &self,
+        text: &str,
+        verb: &str,
+        listed: &ListedMember,
+    ) -> Option<Step> {
+        let (server, _) = self.serving().next()?;
+        let command = format!("{} member {verb} {}", self.etcdctl(server), listed.id);
+        Some(Step::run(text, command).on(server))
     }
 
     /// Removes the reasons for which `recover replace` would refuse: etcd adds no member while
     /// another one is down or a learner, or while the database is full.
-    fn prepare_replacement(&self, member: &MemberFacts) -> Vec<Step> {
-        let Some((server, state)) = self.serving().next().filter(|_| self.platform().is_none())
-        else {
-            return Vec::new();
-        };
-        let change = |text: String, verb: &str, listed: &ListedMember| {
-            let command = format!("{} member {verb} {}", self.etcdctl(server), listed.id);
-            Step::run(text, command).on(server)
+    fn prepare_replacement(&self, member: &MemberFacts, replace: Step) -> Vec<Step> {
+        let Some((_, state)) = self.serving().next().filter(|_| self.platform().is_none()) else {
+            return vec![replace];
         };
         let is_full = state.has_alarm("NOSPACE");
         let mut steps = Vec::new();
@@ -80,43 +99,28 @@ impl Observations {
             let serves =
                 self.responding().any(|(it, state)| state.id == listed.id && it.is_serving());
             let is_down = !serves && (is_cut_off || listed.name.is_empty());
-            steps.extend(match (member.is(listed), is_down) {
+            match (member.is(listed), is_down) {
                 (true, true) if is_full => {
                     let text = "remove the member, so that the others can be defragmented";
-                    Some(change(text.to_owned(), "remove", listed))
+                    steps.extend(self.change_member(text, "remove", listed));
                 }
                 (false, true) => {
-                    let text = format!(
-                        "start {name}, which is down too; or, if it is also lost, remove it now and replace it afterwards"
-                    );
-                    Some(change(text, "remove", listed))
+                    steps.push(Step::manual(format!("start {name}, which is down too")));
+                    let remove =
+                        self.change_member("remove it instead of starting it", "remove", listed);
+                    let both = remove.into_iter().chain([replace.clone()]);
+                    steps.extend(only_if(&format!("{name} is lost too"), both));
                 }
                 (false, false) if listed.is_learner => {
-                    Some(change(format!("promote the learner {name}"), "promote", listed))
+                    let text = format!("promote the learner {name}");
+                    steps.extend(self.change_member(&text, "promote", listed));
                 }
-                _ => None,
-            });
+                _ => {}
+            }
         }
         steps.extend(is_full.then(|| self.doctor_fix("free space, and disarm the alarm NOSPACE")));
+        steps.push(replace);
         steps
-    }
-
-    /// Rebuilds the cluster from one member while others serve, which `recover` would refuse.
-    pub(crate) fn rebuild_running(&self, source: &str, condition: &str) -> Vec<Step> {
-        let running = self.members.iter().filter(|member| member.state().is_some());
-        let text =
-            format!("rebuild the cluster from {source}; the old data of all members is kept");
-        let from = format!("--from-member {}", quote(source));
-        // The member list of a split cluster lacks some hosts.
-        let command = match self.listed_members().len() < self.members.len() {
-            true => self.recover_on(self.members.iter(), &from),
-            false => self.recover_command("run", &from),
-        };
-        let is_pod =
-            self.members.iter().any(|it| matches!(it.service(), Some(Service::StaticPod(_))));
-        let stop = if is_pod { MemberFacts::stop_keeping_manifest } else { MemberFacts::stop };
-        let steps = running.map(stop).chain([Step::run(text, command)]);
-        steps.map(|step| step.prefixed(condition)).collect()
     }
 
     /// For a member with a higher revision than its cluster, which may be the part that started empty.
@@ -131,98 +135,14 @@ impl Observations {
         {
             *command += " --allow-healthy";
         }
-        let replace = replace.into_iter().map(|step| step.prefixed("to keep the others' data, "));
-        let rebuild = self.rebuild_running(name, &format!("to keep the data of {name}, "));
-        [choose].into_iter().chain(replace).chain(rebuild).collect()
-    }
-
-    /// A `lifeboat recover run` for exactly these members. A cluster file must already list them.
-    pub(crate) fn recover_on<'m>(
-        &self,
-        members: impl Iterator<Item = &'m MemberFacts>,
-        arguments: &str,
-    ) -> String {
-        if self.cluster_file.is_some() || self.has_only_procedure() {
-            return self.recover_command("run", arguments);
-        }
-        let host = |member: &MemberFacts| {
-            let own = member.local.iter().flat_map(|local| &local.peer_urls);
-            let listed = self.listed_members().iter().filter(|it| it.name == member.name);
-            let endpoint =
-                member.live.as_ref().map(|it| format!("http://{}", address(&it.endpoint)));
-            let mut urls = own.chain(listed.flat_map(|it| &it.peer_urls)).chain(&endpoint);
-            let remote = urls.clone().find_map(|url| remote_host_of_url(url));
-            remote.or_else(|| host_of_url(urls.next_back()?))
-        };
-        let hosts = Vec::from_iter(members.filter_map(host).collect::<BTreeSet<_>>()).join(",");
-        let cluster = self.invocation.cluster.iter().map(|name| format!(" --cluster {name}"));
-        let cluster: String = cluster.collect();
-        format!("lifeboat recover run {arguments} --discover {}{cluster}", quote(&hosts))
+        let rebuild =
+            only_if(&format!("{name} has the correct data"), self.rebuild_running(member));
+        [vec![choose], rebuild, only_if("the others have the correct data", replace)].concat()
     }
 
     /// The distribution that runs the cluster, if a host shows one.
     pub(crate) fn platform(&self) -> Option<Platform> {
         self.members.iter().find_map(|member| member.local.as_ref()?.platform)
-    }
-
-    /// Rebuilds the cluster from a backup.
-    pub(crate) fn restore_cluster(&self) -> Step {
-        let backup =
-            self.invocation.backup_flags.as_deref().unwrap_or("--backup REPOSITORY_OR_FILE");
-        let purpose = "restore the latest backup (see docs/runbook.md)";
-        Step::run(purpose, self.recover_command("run", backup))
-    }
-
-    /// A `lifeboat recover` command. For a distribution that `recover` cannot restore, it prints
-    /// that distribution's procedure.
-    pub(crate) fn recover_command(&self, command: &str, arguments: &str) -> String {
-        let (name, hosts) = (self.invocation.cluster.as_deref(), self.hosts());
-        let cluster = name.map(|name| format!("--cluster {name}")).unwrap_or_default();
-        let discover = format!("--discover {hosts}");
-        let line = |words: &[&str]| {
-            let words = words.iter().filter(|word| !word.is_empty());
-            words.fold("lifeboat recover".to_owned(), |line, word| line + " " + word)
-        };
-        match (self.platform(), &self.cluster_file) {
-            (None, Some(file)) => line(&[command, &quote(&file.to_string_lossy()), arguments]),
-            (Some(platform), _) if self.has_only_procedure() => {
-                line(&["plan --platform", platform.id(), arguments, &cluster, &discover])
-            }
-            _ => {
-                // A configured repository has the members, so `--from-member` names it too.
-                let members = match self.invocation.backup_flags.as_deref() {
-                    Some(flags) if flags != arguments => flags,
-                    None if !hosts.contains(HOST_PLACEHOLDER) => &discover,
-                    _ => "",
-                };
-                line(&["run", arguments, members, &cluster])
-            }
-        }
-    }
-
-    /// Whether `recover` can only print this distribution's own procedure.
-    pub(crate) fn has_only_procedure(&self) -> bool {
-        self.platform().is_some_and(|platform| !hosts::platform::is_recoverable(platform))
-    }
-
-    /// The hosts of all members, from their peer URLs.
-    fn hosts(&self) -> String {
-        let listed = self.listed_members().iter().filter(|listed| !listed.name.is_empty());
-        let own = self.members.iter().filter_map(|member| member.local.as_ref()?.peer_urls.first());
-        let mut hosts: Vec<_> = if self.platform().is_some() {
-            let listed = listed.map(|it| host_of_platform_member(&it.peer_urls, &it.client_urls));
-            listed.chain(own.filter_map(|url| remote_host_of_url(url))).collect()
-        } else {
-            let listed = listed.filter_map(|listed| listed.peer_urls.first());
-            listed.chain(own).filter_map(|url| host_of_url(url)).collect()
-        };
-        hosts.sort();
-        hosts.dedup();
-        if self.listed_members().is_empty() {
-            "HOST,HOST,HOST".to_owned()
-        } else {
-            quote(&hosts.join(","))
-        }
     }
 
     /// The start of an etcdctl command that reaches this member.
@@ -281,12 +201,11 @@ impl MemberFacts {
         }
     }
 
-    /// Stops a static pod for `recover`, which needs its manifest, and restarts the kubelet.
-    fn stop_keeping_manifest(&self) -> Step {
-        Step {
-            host: self.name_other_host(),
-            ..Step::run("stop the kubelet and etcd, and leave the manifest in place", STOP_ETCD_POD)
-        }
+    /// Examines its host, if that was not done.
+    pub(crate) fn examine_host(&self) -> Option<Step> {
+        let step =
+            Step::run("power on its host, find the cause, and follow the steps", "lifeboat doctor");
+        self.local.is_none().then(|| Step { host: self.name_other_host(), ..step })
     }
 
     /// Its host or its name, unless it is on this machine.
@@ -296,64 +215,5 @@ impl MemberFacts {
 
     fn service(&self) -> Option<&Service> {
         self.local.as_ref()?.service.as_ref()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::local::LocalMember;
-
-    #[test]
-    fn cures_name_only_commands_that_support_the_cluster() {
-        let seen = |platform| {
-            let local = Some(LocalMember { platform, ..LocalMember::default() });
-            let members = vec![MemberFacts { local, ..MemberFacts::default() }];
-            Observations { members, ..Observations::default() }
-        };
-        let k3s = seen(Some(Platform::K3s));
-        assert_eq!(
-            k3s.restore_cluster().command.unwrap(),
-            "lifeboat recover run --backup REPOSITORY_OR_FILE"
-        );
-        let replace = k3s.replace_member(&k3s.members[0]).remove(0);
-        assert!(replace.command.is_none() && replace.text.contains("kubectl delete node"));
-        assert_eq!(
-            seen(Some(Platform::Talos)).restore_cluster().command.unwrap(),
-            "lifeboat recover plan --platform talos --backup REPOSITORY_OR_FILE --discover HOST,HOST,HOST"
-        );
-    }
-
-    #[test]
-    fn a_rebuild_leaves_the_manifests_of_static_pods_in_place() {
-        let mut seen = Observations { cluster_file: None, ..Observations::healthy(2) };
-        seen.members[0].local.as_mut().unwrap().service =
-            Some(Service::StaticPod("/e.yaml".into()));
-        seen.members[1].local = None;
-        let steps = seen.rebuild_running("m1", "");
-        let hosts: Vec<_> = steps.iter().map(|step| step.host.as_deref()).collect();
-        assert_eq!(hosts, [None, Some("m2"), None]);
-        assert!(steps[1].command.as_ref().unwrap().contains("crictl stop"));
-    }
-
-    #[test]
-    fn a_restore_names_the_hosts_only_without_a_repository() {
-        let mut seen = Observations { cluster_file: None, ..Observations::healthy(2) };
-        for (repository, flags) in [
-            (None, "--backup REPOSITORY_OR_FILE --discover m1.test,m2.test"),
-            (Some(""), "--cluster prod"),
-            (Some("--backup /srv"), "--backup /srv --cluster prod"),
-        ] {
-            seen.invocation.backup_flags = repository.map(str::to_owned);
-            seen.invocation.cluster = repository.map(|_| "prod".to_owned());
-            assert_eq!(
-                seen.restore_cluster().command,
-                Some(format!("lifeboat recover run {flags}"))
-            );
-        }
-        assert_eq!(
-            seen.recover_command("run", "--from-member m1"),
-            "lifeboat recover run --from-member m1 --backup /srv --cluster prod"
-        );
     }
 }

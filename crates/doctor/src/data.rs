@@ -119,7 +119,7 @@ fn locate(member: &MemberFacts) -> Option<StoppedMember> {
 }
 
 /// The data directory, for messages.
-fn directory(member: &MemberFacts) -> String {
+pub(crate) fn directory(member: &MemberFacts) -> String {
     locate(member).map(|files| files.data_dir.display().to_string()).unwrap_or_default()
 }
 
@@ -153,12 +153,15 @@ pub(crate) fn read(member: &mut MemberFacts) {
             Contents::Unreadable(one_line(&error))
         }
     };
-    let convert = |it: Member| ListedMember {
-        id: it.id,
-        name: it.name,
-        peer_urls: it.peer_urls,
-        client_urls: it.client_urls,
-        is_learner: it.is_learner,
+    let convert = |it: Member| {
+        ListedMember {
+            id: it.id,
+            name: it.name,
+            peer_urls: it.peer_urls,
+            client_urls: it.client_urls,
+            is_learner: it.is_learner,
+        }
+        .with_own_host()
     };
     let data = &mut member.data;
     let stored = data.store().map(|store| store.members.clone()).unwrap_or_default();

@@ -3,7 +3,7 @@
 use crate::{
     address, backups, capacity, certificates,
     checks::{self, CheckResult},
-    cluster, data, durability,
+    cluster, consequences, data, durability,
     facts::{MemberFacts, Observations},
     files,
     finding::{Cause, Finding, Severity},
@@ -72,6 +72,7 @@ impl Diagnosis {
         findings.sort_by_key(|finding| finding.cause);
         membership::prefer_replacement(seen, &mut findings);
         logs::add_evidence(seen, &mut findings);
+        consequences::arrange(seen, &mut findings);
         let mut unchecked = seen.unchecked.clone();
         for member in &seen.members {
             unchecked

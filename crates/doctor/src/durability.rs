@@ -46,9 +46,8 @@ fn report_unmounted(seen: &Observations, member: &MemberFacts, dir: &Path) -> Fi
     let [own] = seen.listed_members() else {
         let mount = mount.prefixed("change one member at a time, each after all serve again: ");
         // etcd panics if it returns without its entries, and gets new data only as a new member.
-        let replace = seen.replace_member(member).into_iter();
-        let replace = replace.map(|step| step.prefixed("if it does not serve then: "));
-        return finding.cure(save).cure([mount, member.start()]).cure(replace);
+        let finding = finding.cure(save).cure([mount, member.start()]);
+        return finding.alternative("it does not serve then", seen.replace_member(member));
     };
     if save.is_none() {
         return finding.cure([mount, member.start()]);

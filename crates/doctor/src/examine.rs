@@ -62,10 +62,10 @@ pub enum Scope {
 pub struct Invocation {
     /// The command line, without secrets.
     pub command: String,
-    /// The flags with which `recover` finds the repository, if one is configured.
-    pub backup_flags: Option<String>,
-    /// The cluster's name in that repository.
-    pub cluster: Option<String>,
+    /// The cluster file, the repository, and the cluster's name in it.
+    pub selection: advice::Selection,
+    /// Whether the cluster has a repository.
+    pub has_repository: bool,
     /// The connection variables of etcdctl that are set.
     pub etcdctl_variables: Vec<&'static str>,
     /// How long a member may take to serve a request.
@@ -348,6 +348,7 @@ impl Examination {
         join_all(reads).await;
         self.sites = members.iter().map(|_| Site::Here(connector.clone())).collect();
         self.seen.members = members;
+        self.seen.silent_peers = peers::find_silent(&self.seen, self.patience / 3).await;
         Ok(())
     }
 

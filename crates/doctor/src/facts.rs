@@ -30,6 +30,8 @@ pub(crate) struct Observations {
     pub(crate) backups: Option<BackupFacts>,
     /// The names of members that a local member knows of, but that could not be queried.
     pub(crate) unexamined: Vec<String>,
+    /// The members whose peer port does not respond either.
+    pub(crate) silent_peers: Vec<MemberId>,
     pub(crate) api_endpoints: ApiEndpoints,
     /// Checks of the whole cluster that were not made, and why.
     pub(crate) unchecked: Vec<String>,
@@ -60,6 +62,11 @@ pub(crate) struct MemberFacts {
 }
 
 impl MemberFacts {
+    /// A member of which only the name is known.
+    pub(crate) fn named(name: impl Into<String>) -> Self {
+        Self { name: name.into(), ..Self::default() }
+    }
+
     /// What it reports about itself, which needs no quorum.
     pub(crate) fn state(&self) -> Option<&MemberState> {
         self.live.as_ref()?.state.as_ref()
@@ -111,12 +118,13 @@ impl MemberFacts {
             return state.id == listed.id;
         }
         let endpoint = self.live.as_ref().map(|live| live.endpoint.as_str());
-        let peer_urls = self.local.iter().flat_map(|local| &local.peer_urls);
+        let peer_urls = self.local.as_ref().map_or(&[][..], |local| &local.peer_urls);
+        let has_peer_url = peer_urls.iter().any(|url| listed.peer_urls.contains(url));
         self.state().is_some_and(|state| state.id == listed.id)
             || self.name == listed.name
             || endpoint.is_some_and(|endpoint| listed.has_client_url(endpoint))
-            || listed.name.is_empty()
-                && peer_urls.into_iter().any(|url| listed.peer_urls.contains(url))
+                && (has_peer_url || peer_urls.is_empty())
+            || listed.name.is_empty() && has_peer_url
     }
 }
 
@@ -196,8 +204,17 @@ impl Observations {
 
     /// Whether the others have no quorum if this many members fail.
     fn breaks_quorum(&self, failed: usize) -> bool {
-        let is_size_known = !self.listed_members().is_empty() || self.unexamined.is_empty();
+        // A member that rejects the user may have quorum with members that it does not reveal.
+        let has_hidden =
+            !self.unexamined.is_empty() || self.members.iter().any(MemberFacts::is_denied);
+        let is_size_known = !self.listed_members().is_empty() || !has_hidden;
         is_size_known && failed > 0 && failed * 2 >= self.count_voters()
+    }
+
+    /// Whether nothing responds at some member's address.
+    pub(crate) fn has_absent_member(&self) -> bool {
+        let mut faults = self.members.iter().filter_map(MemberFacts::fault);
+        faults.any(|it| matches!(it, FaultKind::Refused | FaultKind::Silent))
     }
 
     /// Without a member list, all examined members count.
@@ -216,6 +233,9 @@ impl Observations {
 
     /// Whether a serving member has a connection to this peer. Unknown without metrics.
     pub(crate) fn is_linked(&self, peer: MemberId) -> Option<bool> {
+        if self.silent_peers.contains(&peer) {
+            return Some(false);
+        }
         let links = self.serving().filter_map(|(_, state)| state.linked_peers.as_ref());
         links.map(|peers| peers.contains(&peer)).reduce(|one, other| one || other)
     }

@@ -1,6 +1,7 @@
 //! A cause, its evidence and its cure.
 
 use crate::facts::MemberFacts;
+use advice::Verb;
 use serde::Serialize;
 
 /// What is wrong. Findings are sorted in this order: causes come before their symptoms, and cures
@@ -160,19 +161,26 @@ pub struct Finding {
     pub summary: String,
     /// The observations that support it.
     pub evidence: Vec<String>,
-    /// What to do, in order.
+    /// The steps, which are safe to run in order, followed by the alternatives.
     pub cure: Vec<Step>,
+    /// The cause of the finding whose cure covers this one too.
+    pub follows_from: Option<Cause>,
 }
 
 /// One step of a cure.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Step {
-    /// What to do, or the condition for the command.
+    /// What to do.
     pub text: String,
     /// A shell command.
     pub command: Option<String>,
     /// The host on which to run the command, unless it is this one.
     pub host: Option<String>,
+    /// The condition of the alternative that it belongs to.
+    pub only_if: Option<String>,
+    /// The subcommand, if the command is a suggestion.
+    #[serde(skip)]
+    pub(crate) verb: Option<Verb>,
 }
 
 impl Finding {
@@ -186,6 +194,7 @@ impl Finding {
             summary: summary.into(),
             evidence: Vec::new(),
             cure: Vec::new(),
+            follows_from: None,
         }
     }
 
@@ -205,6 +214,15 @@ impl Finding {
         self
     }
 
+    /// Adds steps that are right only if `condition` holds.
+    pub(crate) fn alternative(
+        self,
+        condition: &str,
+        steps: impl IntoIterator<Item = Step>,
+    ) -> Self {
+        self.cure(only_if(condition, steps))
+    }
+
     pub(crate) fn is_fault(&self) -> bool {
         self.severity == Severity::Fault
     }
@@ -213,7 +231,7 @@ impl Finding {
 impl Step {
     /// A step without a command.
     pub(crate) fn manual(text: impl Into<String>) -> Self {
-        Self { text: text.into(), command: None, host: None }
+        Self { text: text.into(), command: None, host: None, only_if: None, verb: None }
     }
 
     /// A command to run on this machine.
@@ -221,7 +239,12 @@ impl Step {
         Self { command: Some(command.into()), ..Self::manual(text) }
     }
 
-    /// Puts a condition before the text.
+    /// Whether it starts a new cluster from a backup or a member's data.
+    pub(crate) fn restores(&self) -> bool {
+        matches!(self.verb, Some(Verb::Recover | Verb::Plan))
+    }
+
+    /// Puts words before the text.
     pub(crate) fn prefixed(self, prefix: &str) -> Self {
         Self { text: format!("{prefix}{}", self.text), ..self }
     }
@@ -230,4 +253,13 @@ impl Step {
     pub(crate) fn on(self, member: &MemberFacts) -> Self {
         Self { host: member.host.clone(), ..self }
     }
+}
+
+/// Turns steps into an alternative. A step that has a condition already needs both.
+pub(crate) fn only_if(condition: &str, steps: impl IntoIterator<Item = Step>) -> Vec<Step> {
+    let restrict = |step: Step| {
+        let own = step.only_if.map(|own| format!(", and {own}")).unwrap_or_default();
+        Step { only_if: Some(condition.to_owned() + &own), ..step }
+    };
+    steps.into_iter().map(restrict).collect()
 }

@@ -74,8 +74,10 @@ impl Examination {
 
         let has = |cause| findings(cause).next().is_some();
         let is_full = has(Cause::DatabaseFull);
-        let compacts = is_full || has(Cause::QuotaNearlyReached);
-        if !(compacts || has(Cause::Fragmented)) || !self.seen.can_defragment() {
+        // An alarm outlasts a raised quota, and then no history needs to be discarded.
+        let has_room = self.seen.responding().all(|(_, state)| state.load.has_room());
+        let compacts = is_full && !has_room || has(Cause::QuotaNearlyReached);
+        if !(compacts || is_full || has(Cause::Fragmented)) || !self.seen.can_defragment() {
             return plan;
         }
         let needed = self.seen.objects.needed_revision();
@@ -88,7 +90,7 @@ impl Examination {
         let task = Task {
             members: names,
             compact_to: revision.filter(|_| compacts),
-            min_free_bytes: if compacts { 0 } else { FRAGMENTED_BYTES_MIN },
+            min_free_bytes: if compacts || is_full { 0 } else { FRAGMENTED_BYTES_MIN },
             disarm_no_space: is_full,
         };
         plan.actions.extend(task.compact_to.map(|revision| {

@@ -17,6 +17,7 @@ mod capacity;
 mod certificates;
 mod checks;
 mod cluster;
+mod consequences;
 mod cure;
 mod data;
 mod diagnosis;

@@ -74,6 +74,7 @@ pub(crate) struct MemberState {
     pub(crate) cluster_id: ClusterId,
     pub(crate) version: String,
     pub(crate) revision: Revision,
+    pub(crate) raft_index: u64,
     pub(crate) applied_index: u64,
     pub(crate) leader: Option<MemberId>,
     pub(crate) is_learner: bool,
@@ -157,6 +158,16 @@ impl MemberState {
 }
 
 impl ListedMember {
+    /// Puts its peer URL's host in client URLs like 0.0.0.0, which would lead to the local member.
+    pub(crate) fn with_own_host(mut self) -> Self {
+        let own = self.peer_urls.first().and_then(|url| address(url).rsplit_once(':'));
+        let Some(host) = own.map(|(host, _)| format!("//{host}:")) else { return self };
+        for url in &mut self.client_urls {
+            *url = url.replace("//0.0.0.0:", &host).replace("//[::]:", &host);
+        }
+        self
+    }
+
     pub(crate) fn has_client_url(&self, endpoint: &str) -> bool {
         self.client_urls.iter().any(|url| address(url) == address(endpoint))
     }
@@ -337,11 +348,12 @@ pub(crate) async fn read_state(
         client_urls: member.client_urls,
         is_learner: member.is_learner,
     });
-    let members: Vec<_> = members.collect();
+    let members: Vec<_> = members.map(ListedMember::with_own_host).collect();
     Ok(MemberState {
         id: status.header.member_id,
         cluster_id: status.header.cluster_id,
         revision: status.header.revision,
+        raft_index: status.raft_index,
         applied_index: status.raft_applied_index,
         leader: status.leader,
         is_learner: status.is_learner,

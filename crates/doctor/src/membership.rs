@@ -5,7 +5,7 @@ use crate::{
     backups::back_up,
     diagnosis::is_explained,
     facts::{MemberFacts, Observations},
-    finding::{Cause, Finding, Step},
+    finding::{Cause, Finding, Step, only_if},
     live::{ListedMember, MemberState},
 };
 use hosts::{discover::host_of_url, platform::replace_advice};
@@ -49,7 +49,7 @@ pub(crate) fn diagnose(seen: &Observations, findings: &mut Vec<Finding>) {
     } else if reference.members.len() == 1 {
         // The rebuild corrects the member list too.
         findings.retain(|finding| finding.cause != Cause::MembersDisagree);
-        findings.push(report_split(seen));
+        findings.extend(report_split(seen));
     } else {
         for (member, state) in expected {
             let cure = match state.revision > reference.revision {
@@ -95,17 +95,21 @@ fn is_expected(
 }
 
 /// No cluster has a majority of the members, so none can take in the others.
-fn report_split(seen: &Observations) -> Finding {
+fn report_split(seen: &Observations) -> Option<Finding> {
     let states = || seen.members.iter().filter_map(|member| Some((member, member.state()?)));
-    let latest = states().max_by_key(|(_, state)| state.revision);
-    let name = latest.map_or("MEMBER", |(member, _)| &member.name);
-    let choose = Step::manual(format!(
-        "stop the clients, and decide whose data to keep: {name} has the highest revision, and the writes that only the others have will be missing"
-    ));
-    Finding::new(Cause::OtherCluster, "the members run separate clusters, and each accepts writes")
-        .evidence(states().map(|(_, state)| describe(state)))
-        .cure([choose])
-        .cure(seen.rebuild_running(name, ""))
+    let (latest, _) = states().rev().max_by_key(|(_, state)| state.revision)?;
+    let choose = Step::manual(
+        "stop the clients, and decide whose data to keep; the writes that only the others have will be missing",
+    );
+    let summary = "the members run separate clusters, and each accepts writes";
+    let finding = Finding::new(Cause::OtherCluster, summary).cure([choose]);
+    let condition =
+        format!("{}, which has the highest revision, has the correct data", latest.name);
+    Some(
+        finding
+            .evidence(states().map(|(_, state)| describe(state)))
+            .alternative(&condition, seen.rebuild_running(latest)),
+    )
 }
 
 /// Only its log shows the cluster of an emptied member whose settings list no other.
@@ -113,11 +117,12 @@ fn report_foreign_contact(seen: &Observations) -> Option<Finding> {
     let ([member], [_]) = (&seen.members[..], seen.listed_members()) else { return None };
     let warning = member.log.foreign_contact().filter(|_| member.is_serving())?;
     let predicate = "runs alone, but members of another cluster keep contacting it";
-    let other = "if they are new members, or belong to an old cluster, stop them instead";
+    let other = "they are new members, or belong to an old cluster";
     Some(
         Finding::about(member, Cause::OtherCluster, predicate)
             .evidence([format!("recent warning: `{warning}`")])
-            .cure([replace(seen, member), Step::manual(other)]),
+            .cure([replace(seen, member)])
+            .alternative(other, [Step::manual("stop them instead")]),
     )
 }
 
@@ -136,11 +141,13 @@ fn report_missing_members(seen: &Observations) -> Option<Finding> {
         (backed_up, "the last backup".to_owned(), back_up(seen, "take a backup")),
     ];
     let (count, source, confirm) = sources.into_iter().find(|(count, ..)| size * 2 < *count)?;
-    let check = "run `lifeboat doctor` on the other hosts; if etcd serves there, the cluster is split, so pass a cluster file with all hosts";
+    let check =
+        "run `lifeboat doctor` on the other hosts; it prints the command with which they join";
     Some(
         Finding::new(Cause::MembersDisagree, "the cluster has fewer members than expected")
             .evidence([format!("it lists {size}, but {source} lists {count}")])
-            .cure([Step::manual(check), confirm.prefixed("if they are gone for good, ")]),
+            .cure([Step::manual(check)])
+            .alternative("they are gone for good", [confirm]),
     )
 }
 
@@ -181,20 +188,22 @@ pub(crate) fn list_initial(member: &MemberFacts) -> Vec<ListedMember> {
 pub(crate) fn prefer_replacement(seen: &Observations, findings: &mut [Finding]) {
     let ([member], 0..=1) = (&seen.members[..], seen.listed_members().len()) else { return };
     let Some(sign) = find_peers(seen, member) else { return };
-    let runs = |step: &Step, command| step.command.as_ref().is_some_and(|it| it.contains(command));
     for finding in findings {
-        let restores = |it| runs(it, "lifeboat recover run") || runs(it, "lifeboat recover plan");
-        let at = match (finding.cure.iter().position(restores), finding.cause) {
+        let at = match (finding.cure.iter().position(Step::restores), finding.cause) {
+            (_, Cause::DataLost) => 0,
             (Some(at), _) => at,
-            // Its first step is a restore, which may have no command.
-            (None, Cause::DataLost) => 0,
             (None, Cause::MemberDown) if member.log.shows_peers() => 0,
             _ => continue,
         };
-        if let Some(step) = finding.cure.get_mut(at) {
-            step.text.insert_str(0, "only if no other members have quorum: ");
+        // Such a restore has its condition already.
+        if finding.cure[at].only_if.is_none() {
+            let (own, others) =
+                finding.cure.drain(at..).partition::<Vec<_>, _>(|it| it.only_if.is_none());
+            finding.cure.push(replace(seen, member));
+            finding
+                .cure
+                .extend(only_if("no other members have quorum", own).into_iter().chain(others));
         }
-        finding.cure.insert(at, replace(seen, member));
         finding.evidence.push(sign.to_owned());
     }
 }
@@ -219,8 +228,7 @@ fn list_hosts<'u>(urls: impl Iterator<Item = &'u String>) -> Vec<String> {
 
 /// A cluster file, if there is one, lacks the other members, so the command does not use it.
 fn replace(seen: &Observations, member: &MemberFacts) -> Step {
-    let text = "run `lifeboat doctor` on the other members' hosts; if they have quorum, replace \
-                this member, because a restore would split the cluster";
+    let text = "replace this member, because a restore would split a cluster that has quorum";
     if let Some(platform) = seen.platform() {
         return Step::manual(format!("{text}: {}", replace_advice(platform)));
     }

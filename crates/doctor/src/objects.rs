@@ -4,6 +4,7 @@ use crate::{
     facts::Observations,
     finding::{Cause, Finding, Step},
 };
+use advice::Verb;
 use etcd_live::{Connection, KeyRange, LiveError, LiveKey, one_line};
 use hosts::quote;
 use kube_objects::{
@@ -215,7 +216,7 @@ pub(crate) fn diagnose(seen: &Observations, findings: &mut Vec<Finding>) {
     let password = flags
         .contains(" --user ")
         .then(|| Step::manual("export ETCDCTL_PASSWORD, because etcdctl cannot prompt in a pipe"));
-    let steps = listed.iter().flat_map(|object| object.cure(&seen.etcdctl(member), flags));
+    let steps = listed.iter().flat_map(|object| object.cure(seen, &seen.etcdctl(member), flags));
     let steps = steps.map(|step| if step.command.is_some() { step.on(member) } else { step });
     findings.push(
         Finding::new(Cause::UndecodableObject, summary)
@@ -239,7 +240,7 @@ impl Undecodable {
         format!("{} (revision {}): {}; {last_good}", quote(&self.key), self.revision, self.reason)
     }
 
-    fn cure(&self, etcdctl: &str, flags: &str) -> Vec<Step> {
+    fn cure(&self, seen: &Observations, etcdctl: &str, flags: &str) -> Vec<Step> {
         let key = quote(&self.key);
         if self.key.contains(char::is_control) {
             return vec![Step::manual(format!("delete {key}, which has control characters"))];
@@ -259,17 +260,17 @@ impl Undecodable {
             )];
         }
         vec![
-            Step::run(
-                "find the POINT of a good version in the backups, and check it with `lifeboat inspect get KEY --at POINT`",
-                format!("lifeboat inspect versions {key}"),
+            seen.suggest(
+"find the POINT of a good version in the backups, and check it with `lifeboat inspect get KEY --at POINT`",
+                &Verb::Versions.with([&self.key]),
             ),
             Step::run(
                 "save the broken value in a file and delete the key; if the object owns others, stop kube-controller-manager until it is restored",
                 format!("{keep} && {etcdctl} del {key}"),
             ),
-            Step::run(
-                "restore that version (this needs the repository or --from, and any --encryption-config), or else recreate the object",
-                format!("lifeboat undelete --raw {key} --at POINT {flags}"),
+            seen.suggest(
+"restore that version (this needs the repository or --from, and any --encryption-config), or else recreate the object",
+                &Verb::Undelete.with(["--raw", &self.key, "--at", "POINT"]).and_quoted(flags),
             ),
         ]
     }

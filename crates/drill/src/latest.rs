@@ -47,7 +47,9 @@ impl Drill {
                  {revision}, but the earlier backup {} has revision {}",
                 fallen.highest, fallen.highest_revision
             );
-            DrillError::new(DrillCause::Other, message, fallen.advice().text(|_| None))
+            // The report is read on other hosts, where a command could select another cluster.
+            let help = "restore the data or confirm the change, as `lifeboat status` describes";
+            DrillError::new(DrillCause::Other, message, help)
         }))
     }
 

@@ -238,6 +238,7 @@ impl Cli {
         let parsed = commands.try_get_matches_from_mut(line.arguments);
         let parsed = parsed.inspect(|matches| {
             crate::report::record_flags(&commands, matches);
+            crate::selection::record(&commands, matches);
             if let Err(failure) = crate::default_config::select(&commands, matches) {
                 stderr_text!("{}", failure.render());
                 std::process::exit(failure.exit as i32);

@@ -6,12 +6,13 @@ use crate::{
     },
     context::{CommandContext, block_on},
     encryption_at_rest::EncryptionArgs,
-    inspect::command_line::remove_credentials,
     interrupt::Interrupt,
     output::{Format, print_result, to_json_line},
     report::{Exit, Failure, in_flags},
+    selection::remove_credentials,
     status::select_sources,
 };
+use advice::Selection;
 use codec::Identities;
 use daemon::{console::ConsoleServer, http::HttpError};
 use etcd_live::one_line;
@@ -123,24 +124,18 @@ impl ConsoleArgs {
         let mut repositories = Vec::new();
         for source in select_sources(&self.repository)? {
             let section = settings.as_ref().and_then(|it| it.repository(source.name()));
-            let (id, mut flags) =
-                match section.zip(find_settings_file(self.repository.config.as_deref())) {
-                    Some((section, file)) => (
-                        section.name.clone(),
-                        vec![
-                            "--config".into(),
-                            to_absolute(&file),
-                            "--repo".into(),
-                            section.name.clone(),
-                        ],
-                    ),
-                    None => {
-                        // A mistyped location is reported now, and not in the browser.
-                        self.repository.open().await?;
-                        ("repo".to_owned(), vec!["--repo".into(), self.describe_location()])
-                    }
-                };
-            flags.extend(self.repeat_identity_flags());
+            let file = section.and(find_settings_file(self.repository.config.as_deref()));
+            let (id, repo) = if let Some(section) = section {
+                (section.name.clone(), section.name.clone())
+            } else {
+                // A mistyped location is reported now, and not in the browser.
+                self.repository.open().await?;
+                ("repo".to_owned(), self.describe_location())
+            };
+            let selection = self
+                .select_keys()
+                .with("repo", [repo])
+                .with("config", file.as_deref().map(to_absolute));
             let identities = match section.filter(|_| given.is_empty()) {
                 Some(section) => settings::read_identities(section).unwrap_or_else(|error| {
                     stderr_line!("warning: repository {id} has no identity: {}", one_line(&error));
@@ -148,7 +143,7 @@ impl ConsoleArgs {
                 }),
                 None => given.clone(),
             };
-            repositories.push(ConsoleRepository { id, source, identities, flags });
+            repositories.push(ConsoleRepository { id, source, identities, selection });
         }
         Ok(repositories)
     }
@@ -159,16 +154,15 @@ impl ConsoleArgs {
         if repo.contains("://") { remove_credentials(&repo) } else { to_absolute(repo.as_ref()) }
     }
 
-    fn repeat_identity_flags(&self) -> Vec<String> {
+    fn select_keys(&self) -> Selection {
         let IdentityArgs { identities, passphrase_file } = &self.identities;
-        let repeat = |flag: &str, given: &[PathBuf], variable| {
+        let files = |given: &[PathBuf], variable| {
             let variable = setting(None, variable).filter(|_| given.is_empty()).map(PathBuf::from);
-            let files = given.iter().chain(&variable);
-            files.flat_map(|file| [flag.to_owned(), to_absolute(file)]).collect::<Vec<_>>()
+            Vec::from_iter(given.iter().chain(&variable).map(|file| to_absolute(file)))
         };
-        let passphrase =
-            repeat("--passphrase-file", passphrase_file.as_slice(), "LIFEBOAT_PASSPHRASE_FILE");
-        [repeat("--identity", identities, "LIFEBOAT_IDENTITY"), passphrase].concat()
+        Selection::default()
+            .with("identity", files(identities, "LIFEBOAT_IDENTITY"))
+            .with("passphrase-file", files(passphrase_file.as_slice(), "LIFEBOAT_PASSPHRASE_FILE"))
     }
 }
 

@@ -2,9 +2,11 @@
 
 use crate::{
     connection::ConnectionArgs,
+    default_config,
     output::{Format, Style},
     report::Failure,
 };
+use etcd_live::{ConnectOptions, Connector, Endpoint, TlsOptions};
 use futures::{FutureExt, future::LocalBoxFuture};
 use std::{ffi::OsStr, io, path::Path};
 
@@ -37,6 +39,30 @@ pub(crate) struct CommandContext {
     /// How results are printed by the commands that etcd's tools have, too.
     pub(crate) style: Style,
     pub(crate) connection: ConnectionArgs,
+}
+
+impl CommandContext {
+    /// The cluster of the connection flags. Without any, it is the host's only configured cluster,
+    /// if that needs TLS or a login, which the default endpoint lacks.
+    pub(crate) fn connect(&self) -> Result<(Connector, Vec<Endpoint>), Failure> {
+        let flags = &self.connection;
+        let options = flags.connect_options()?;
+        let is_secure =
+            |it: &ConnectOptions| it.tls != TlsOptions::default() || it.credentials.is_some();
+        if self.invoked_as == InvokedAs::Lifeboat
+            && !(flags.names_endpoints() || flags.has_endpoint_variable() || is_secure(&options))
+            && let Some([cluster]) = default_config::load().as_ref().map(|it| &it.clusters[..])
+            && let Ok((configured, endpoints)) = settings::connect_options(cluster)
+            && is_secure(&configured)
+        {
+            let ConnectOptions { tls, credentials, .. } = configured;
+            return Ok((
+                Connector::new(ConnectOptions { tls, credentials, ..options })?,
+                endpoints,
+            ));
+        }
+        Ok((Connector::new(options)?, flags.endpoints()?))
+    }
 }
 
 /// Runs `future` to its end. One thread moves all messages, as handing them between threads would

@@ -9,7 +9,7 @@ use crate::{
 };
 use clap::ArgMatches;
 use hosts::spec::ClusterSpec;
-use settings::{DEFAULT_FILE, ENVIRONMENT_FILE, Settings};
+use settings::{DEFAULT_FILE, ENVIRONMENT_FILE, RepositorySettings, Settings};
 use std::{
     collections::BTreeMap,
     env, fs, io,
@@ -60,7 +60,8 @@ pub(crate) fn select(commands: &clap::Command, matches: &ArgMatches) -> Result<(
             is_fallback
         }
     };
-    if !is_default {
+    let has_own_store = destination.is_none() && line.names_configured_url();
+    if !is_default && !has_own_store {
         return Ok(());
     }
     let error = match read_service_variables() {
@@ -116,13 +117,25 @@ impl<'a> CommandLine<'a> {
         (!stores::credential_variables(&url).is_empty()).then_some(url)
     }
 
-    /// Whether the command names a repository or a backup other than by its name in the default
-    /// file.
-    fn names_other_source(&self) -> bool {
+    fn repos(&self) -> Vec<PathBuf> {
         let mut repos = [self.paths("repo"), self.paths("repos")].concat();
         if repos.is_empty() && (self.accepts("repo") || self.accepts("repos")) {
             repos.extend(setting(None, "LIFEBOAT_REPO").map(PathBuf::from));
         }
+        repos
+    }
+
+    /// Whether every repository that the command names is the URL of one in the default file.
+    fn names_configured_url(&self) -> bool {
+        let repos = [self.repos(), self.paths("backup"), self.paths("source")].concat();
+        let is_configured = |url: &PathBuf| url.to_str().and_then(find_by_url).is_some();
+        !repos.is_empty() && repos.iter().all(is_configured)
+    }
+
+    /// Whether the command names a repository or a backup other than by its name in the default
+    /// file.
+    fn names_other_source(&self) -> bool {
+        let repos = self.repos();
         if !repos.is_empty() {
             return !repos.iter().all(|repo| is_default_repository(repo));
         }
@@ -138,6 +151,27 @@ impl<'a> CommandLine<'a> {
             || reads_local_log
             || (self.path("config").is_none() && self.path("spec").is_some_and(names_backup))
     }
+}
+
+/// The default file, for a command that does not fall back to it. `LIFEBOAT_CONFIG` turns it off.
+pub(crate) fn load() -> Option<Settings> {
+    env::var_os("LIFEBOAT_CONFIG").is_none().then(|| Settings::load(DEFAULT_FILE.as_ref()).ok())?
+}
+
+/// The default file's repository at this location.
+pub(crate) fn find_by_url(url: &str) -> Option<RepositorySettings> {
+    load()?.repositories.into_iter().find(|repository| is_at(repository, url))
+}
+
+/// The options must be equal too, or the credentials could reach another server.
+pub(crate) fn is_at(repository: &RepositorySettings, url: &str) -> bool {
+    let locate = |url, options| {
+        let (base, options) = settings::split_store_url(url, options);
+        let path = base.strip_prefix("file://").unwrap_or(base);
+        (fs::canonicalize(path).unwrap_or_else(|_| path.into()), options)
+    };
+    let none = BTreeMap::new();
+    url == repository.url || locate(url, &none) == locate(&repository.url, &repository.options)
 }
 
 /// Whether `--repo` is a name in the default file. An existing directory takes precedence.
@@ -251,6 +285,7 @@ mod tests {
         ("rekey", "latest"),
         ("recover plan", "prod.yaml"),
         ("recover run", "prod.yaml"),
+        ("recover replace", ""),
         ("status", ""),
         ("console", ""),
         ("serve", ""),

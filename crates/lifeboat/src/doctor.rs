@@ -11,7 +11,9 @@ use crate::{
     context::{CommandContext, block_on},
     output::{self, Format},
     report::{Exit, Failure},
+    selection::selection,
 };
+use advice::Selection;
 use backups::Backups;
 use doctor::{BackupFacts, Diagnosis, Examination, ExamineError, Invocation, Scope};
 use fix::FixOutcome;
@@ -128,8 +130,8 @@ impl DoctorArgs {
         let found = backups.iter().flatten().next();
         let invocation = Invocation {
             command: repeat_command(),
-            backup_flags: found.map(|backups| backups.flags("--backup")),
-            cluster: found.map(|backups| backups.cluster.to_string()),
+            selection: self.select(found, &scope),
+            has_repository: found.is_some(),
             etcdctl_variables: ETCDCTL_VARIABLES
                 .into_iter()
                 .filter(|name| std::env::var_os(name).is_some())
@@ -138,7 +140,7 @@ impl DoctorArgs {
         };
         let mut doctor = Doctor { args: &self, context, scope, backups, invocation };
         if self.cluster.is_some() && matches!(doctor.scope, Scope::ThisHost { .. }) {
-            doctor.use_configured_endpoints()?;
+            doctor.use_configured_endpoints(true)?;
         }
         doctor.use_configured_login();
         let outcome = block_on(doctor.run())?;
@@ -156,6 +158,18 @@ impl DoctorArgs {
                 help: None,
             })
         })
+    }
+
+    /// What the cures select. A cluster file has its own repository and name.
+    fn select(&self, backups: Option<&Backups>, scope: &Scope) -> Selection {
+        let has_file = matches!(scope, Scope::Hosts { .. });
+        let renamed = self.cluster.iter().filter(|_| has_file).map(ClusterName::as_str);
+        let own = backups.map(Backups::selection).unwrap_or_default().or(&selection());
+        // Each cure that needs a connection has that of its own member.
+        let connection = ["endpoints", "cacert", "cert", "key", "wal-dir"].into_iter();
+        connection
+            .fold(own, |own, flag| own.with(flag, None::<&str>))
+            .with("backup-cluster", renamed)
     }
 
     fn choose_scope(&self, context: &CommandContext) -> Result<Scope, Failure> {
@@ -195,7 +209,7 @@ impl Doctor<'_> {
     async fn run(&mut self) -> Result<Outcome, Failure> {
         let (examination, diagnosis) = match self.examine().await {
             Err(ExamineError::NoEtcd | ExamineError::OtherDatastore { .. })
-                if self.use_configured_endpoints()? =>
+                if self.use_configured_endpoints(false)? =>
             {
                 self.examine().await?
             }
@@ -231,14 +245,18 @@ impl Doctor<'_> {
         }
     }
 
-    /// Examines the cluster of the config file, if there is one.
-    fn use_configured_endpoints(&mut self) -> Result<bool, Failure> {
+    /// Examines the cluster of the config file, if there is one. `with_host` includes this host, if
+    /// it has a member.
+    fn use_configured_endpoints(&mut self, with_host: bool) -> Result<bool, Failure> {
         let Some(cluster) = self.backups.iter().flatten().find_map(Backups::settings) else {
             return Ok(false);
         };
         let (connector, endpoints) = connect_as_configured(cluster)?;
-        self.scope =
-            Scope::Endpoints { options: connector.options().clone(), endpoints, directory: None };
+        let options = connector.options().clone();
+        self.scope = match with_host {
+            true => Scope::ThisHost { options, endpoints },
+            false => Scope::Endpoints { options, endpoints, directory: None },
+        };
         Ok(true)
     }
 
@@ -253,13 +271,7 @@ impl Doctor<'_> {
             let read = tokio::time::timeout(self.invocation.patience, backups.read_status()).await;
             let report = read.map_err(|_| "the repository did not respond in time")?;
             let report = report.map_err(|failure| describe(&failure))?;
-            let (command, backup_command) = (backups.command("status"), backups.command("backup"));
-            Ok(BackupFacts {
-                report,
-                command,
-                backup_command,
-                is_configured: backups.is_configured(),
-            })
+            Ok(BackupFacts { report, is_configured: backups.is_configured() })
         };
         let (examination, status) =
             tokio::join!(Examination::run(&self.scope, &self.invocation, &on_waiting), status);

@@ -1,7 +1,6 @@
 //! `lifeboat inspect`: the keys and Kubernetes objects of a point.
 
 pub(crate) mod args;
-pub(crate) mod command_line;
 mod deleted;
 mod diff;
 mod kubeconfig;

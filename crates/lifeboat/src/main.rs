@@ -60,6 +60,7 @@ mod recover;
 mod report;
 mod restore_args;
 mod revision_bump;
+mod selection;
 mod serve;
 mod source_args;
 mod status;

@@ -72,8 +72,6 @@ impl RecoverCommand {
             | Self::Run(run::RunArgs { cluster, .. })
             | Self::Replace(replace::ReplaceArgs { cluster, .. })
             | Self::Adopt(adopt::AdoptArgs { cluster, .. }) => NextCommands::for_cluster(cluster),
-            Self::Rollback(args) => NextCommands::for_store(&args.selector.runs),
-            Self::Commit(args) => NextCommands::for_store(&args.selector.runs),
             _ => NextCommands::default(),
         };
         let result = match self {

@@ -160,9 +160,14 @@ fn if_accepted(flag: &str) -> Option<&str> {
     COMMAND_FLAGS.get().is_none_or(|flags| flags.iter().any(|own| own == flag)).then_some(flag)
 }
 
+/// The same as [`in_flags`], for one of the clusters that a command works on.
+pub(crate) fn for_cluster(advice: &Advice, cluster: &repository::ClusterName) -> String {
+    in_flags(&advice.selecting(&advice::Selection::default().with("cluster", [cluster.as_str()])))
+}
+
 /// An advice in the words of the command line.
 pub(crate) fn in_flags(advice: &Advice) -> String {
-    advice.text(|means| {
+    advice.selecting(&crate::selection::selection()).text(|means| {
         Some(match means {
             Means::Endpoints => "--endpoints",
             Means::User => "--user, or LIFEBOAT_USER in the environment",

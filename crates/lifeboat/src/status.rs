@@ -10,7 +10,9 @@ use crate::{
     permissions::{find_denied_path, is_denied},
     quiet::is_quiet,
     report::{Failure, in_flags},
+    selection::selection,
 };
+use advice::Selection;
 use jiff::Timestamp;
 use repository::ClusterName;
 use settings::{DEFAULT_FILE, Settings, Span};
@@ -61,8 +63,19 @@ impl StatusArgs {
         }
         let stale_after = self.stale_after.map(|span| span.0);
         let options = StatusOptions { clusters: self.clusters.clone(), stale_after };
-        let report =
-            block_on(async { Ok(read_status(select_sources(&self.repository)?, &options).await) })?;
+        let report = block_on(async {
+            let sources = select_sources(&self.repository)?;
+            let has_several = sources.len() > 1;
+            let mut report = read_status(sources, &options).await;
+            for status in &mut report.clusters {
+                let own = Selection::default()
+                    .with("repo", has_several.then_some(&status.repository))
+                    .with("cluster", status.cluster.as_ref().map(ClusterName::as_str))
+                    .or(&selection());
+                status.attention.iter_mut().for_each(|it| it.help = it.help.selecting(&own));
+            }
+            Ok(report)
+        })?;
 
         let denied = find_denied(&self.repository, &report);
         let (rows, details) = (render_rows(&report), render_details(&report));

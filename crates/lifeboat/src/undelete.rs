@@ -11,13 +11,12 @@ pub(crate) use undo::UndoArgs;
 use crate::{
     confirm::confirm,
     context::{CommandContext, block_on},
-    inspect::{
-        args::{SelectionArgs, ViewArgs, report_view},
-        command_line::{quote_bytes, repeat_flags},
-    },
+    inspect::args::{SelectionArgs, ViewArgs, report_view},
     interrupt::Interrupt,
     report::{Exit, Failure},
+    selection::repeat_flags,
 };
+use advice::quote_bytes;
 use data_dir::HistoryPoint;
 use etcd_schema::KeyValue;
 use history::RestorePoint;

@@ -104,7 +104,7 @@ fn points_of_a_repository() {
         ("revision:2", Err(1)),
     ] {
         sources.assert_point("--repo repo", at, wanted);
-        let plan = sources.run(&format!("recover plan prod.yaml --backup repo --at {at}"));
+        let plan = sources.run(&format!("recover plan prod.yaml -v --backup repo --at {at}"));
         let Ok(revision) = wanted else {
             assert_eq!((plan.code, &*plan.stdout), (wanted.err(), ""), "{plan}");
             continue;

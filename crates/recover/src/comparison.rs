@@ -169,6 +169,19 @@ pub(crate) fn advice_lines(plan: &RecoveryPlan) -> Vec<(Weight, String)> {
         let text = "A majority of the members still have their data. If you can start them, do that instead: no data is lost.";
         lines.push((Better, text.to_owned()));
     }
+    for host in
+        plan.hosts().iter().filter(|_| wants_latest && plan.rescue.is_none() && best.is_none())
+    {
+        let (label, dir) = (&host.label, hosts::quote_path(&host.data_dir));
+        if plan.survivors.iter().any(|it| it.label == *label && it.held.damaged) {
+            let wal =
+                host.wal_dir.iter().map(|dir| format!(" --wal-dir {}", hosts::quote_path(dir)));
+            lines.push((Better, format!(
+                "{label}'s data is damaged, but may have later writes; to keep them, stop etcd there and try `lifeboat repair {dir}{}`",
+                String::from_iter(wal)
+            )));
+        }
+    }
     for survivor in plan.survivors.iter().filter(|survivor| survivor.held.counted_only) {
         let (label, entries) = (&survivor.label, survivor.held.log.map_or(0, |log| log.entries));
         lines.push((Detail, format!(

@@ -69,6 +69,9 @@ pub enum ClusterInUse {
     /// The cluster serves.
     #[error("{0}")]
     Serving(ServingCluster),
+    /// A quorum has later writes than the backup, and replacing the other members keeps them.
+    #[error("{0}")]
+    NeedsReplacement(ServingCluster),
     /// The cluster serves, but it may have begun anew in an empty directory.
     #[error("the cluster has quorum ({}), but {doubt}", healthy.join(", "))]
     Doubtful {
@@ -110,11 +113,18 @@ pub(crate) fn refuse_cluster_in_use(
             }
         });
     };
-    if let Some(doubt) = answers.iter().find_map(|(_, answer)| answer.doubt_same_cluster(backup)) {
+    let mut serving = answers.iter().filter(|(label, _)| cluster.serving.contains(label));
+    if let Some(doubt) = serving.clone().find_map(|(_, it)| it.doubt_same_cluster(backup)) {
         let healthy = healthy_members(answers).into_iter().map(str::to_owned).collect();
         return Err(ClusterInUse::Doubtful { healthy, doubt });
     }
-    Err(ClusterInUse::Serving(cluster))
+    let has_later_writes = |(_, it): &(_, AgentAnswer)| {
+        backup.revision.is_some_and(|revision| it.revision > revision) && it.members.len() > 1
+    };
+    match !cluster.lost.is_empty() && serving.any(has_later_writes) {
+        true => Err(ClusterInUse::NeedsReplacement(cluster)),
+        false => Err(ClusterInUse::Serving(cluster)),
+    }
 }
 
 #[cfg(test)]

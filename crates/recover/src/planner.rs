@@ -166,7 +166,11 @@ impl Review {
         answers: &[(String, AgentAnswer)],
     ) {
         let in_use = refuse_cluster_in_use(answers, &plan.backup).err();
-        self.refusals.extend(in_use.filter(|_| !request.allows_healthy).map(Refusal::InUse));
+        let is_default = plan.requested_point().is_none() && plan.backup.to_fixed_point().is_some();
+        let applies = |it: &ClusterInUse| {
+            !request.allows_healthy || is_default && matches!(it, ClusterInUse::NeedsReplacement(_))
+        };
+        self.refusals.extend(in_use.filter(applies).map(Refusal::InUse));
     }
 
     fn check_left_out(

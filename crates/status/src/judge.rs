@@ -4,7 +4,7 @@ use crate::{
     ClusterStatus, Evidence, Expectations, Finding, FindingKind, PointSource, RestorablePoint,
     Severity, backups, drills, history,
 };
-use advice::advise;
+use advice::{Selection, advise};
 use jiff::{SignedDuration, Timestamp};
 use repository::ClusterName;
 use settings::Schedule;
@@ -60,6 +60,8 @@ pub fn judge(
         revision: latest.revision,
         source: PointSource::History,
     });
+    let selection = Selection::default().with("cluster", [cluster.as_str()]);
+    attention.iter_mut().for_each(|finding| finding.help = finding.help.selecting(&selection));
     ClusterStatus {
         restorable_until: evidence
             .latest_point

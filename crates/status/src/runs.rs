@@ -23,8 +23,9 @@ pub fn find_unfinished_run(cluster: Option<&str>, data_dir: Option<&Path>) -> Op
         let is_executing = step.is_ok_and(|file| file.try_lock_shared().is_err());
         let message = format!("recovery run {run} {description}, is unfinished");
         let help = advise!(
-            "unless it is still running, repeat its command as that user on that machine; see docs/recover/resume-and-roll-back.md"
-        );
+            "unless it is still running, repeat its command as that user on that machine, or run `lifeboat recover rollback {}` there"
+        )
+        .about(advice::quote_bytes(run.as_bytes()));
         (is_ours && !is_executing)
             .then(|| Finding::warning(FindingKind::RecoveryUnfinished, message, help))
     })

@@ -36,8 +36,8 @@ pub struct ConsoleRepository {
     pub source: StatusSource,
     /// The keys that decrypt its backups. Without one, only manifests are shown.
     pub identities: Identities,
-    /// The flags that select it and its keys, for the commands that pages offer. Not quoted.
-    pub flags: Vec<String>,
+    /// How the commands that pages offer select it and its keys.
+    pub selection: advice::Selection,
 }
 
 /// What the console shows, and how.

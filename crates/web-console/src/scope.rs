@@ -83,22 +83,14 @@ impl Scope {
         opened.map_err(|finding| Problem::new(finding.failure, finding.message, finding.help))
     }
 
-    /// A shell command that runs `lifeboat` with these words on this cluster.
-    pub(crate) fn command<W: AsRef<[u8]>>(&self, words: impl IntoIterator<Item = W>) -> String {
-        self.command_with("--cluster", words)
-    }
-
-    /// The same for a command that selects the cluster with another flag.
-    pub(crate) fn command_with<W: AsRef<[u8]>>(
-        &self,
-        cluster_flag: &str,
-        words: impl IntoIterator<Item = W>,
-    ) -> String {
-        let flags = self.repository().flags.iter().map(String::as_str);
-        let flags = flags.chain([cluster_flag, self.cluster.as_str()]);
-        let words = words.into_iter().map(|word| hosts::quote_bytes(word.as_ref()));
-        let words = words.chain(flags.map(|flag| hosts::quote_bytes(flag.as_bytes())));
-        format!("lifeboat {}", words.collect::<Vec<_>>().join(" "))
+    /// What the page's commands select.
+    pub(crate) fn selection(&self) -> advice::Selection {
+        let options = &self.console.options;
+        let keyring = options.keyring.iter().map(|(_, path)| path.as_os_str().as_encoded_bytes());
+        (self.repository().selection.clone())
+            .with("cluster", [self.cluster.as_str()])
+            .with("etcd-prefix", &options.etcd_prefix)
+            .with("encryption-config", keyring)
     }
 
     pub(crate) fn respond(&self, tab: Tab, page: Result<Page, PageError>) -> Response {

@@ -8,6 +8,10 @@ use settings::{HookEvent, in_settings};
 use status::{FindingKind, LiveCapture, Severity, judge};
 use std::mem::replace;
 
+fn describe_help(finding: &status::Finding, repository: &str) -> String {
+    in_settings(&finding.help.selecting(&advice::Selection::default().with("repo", [repository])))
+}
+
 impl StatusBoard {
     /// Renews the verdict. Returns an event if the revision has fallen.
     pub(crate) fn judge(
@@ -35,7 +39,7 @@ impl StatusBoard {
             let fallen = evidence.fallen.as_ref();
             let is_new = before.is_none() || (fallen.is_some() && before != state.revision_fell);
             let fell = fell.filter(|_| is_new)?;
-            tracing::error!(%cluster, repository, help = in_settings(&fell.help), "{}", fell.message);
+            tracing::error!(%cluster, repository, help = describe_help(fell, repository), "{}", fell.message);
             let last = evidence.last_backup?;
             let backups = fallen.map_or(vec![last.name], |it| vec![it.newest, it.highest]);
             Some(HookMessage {
@@ -102,7 +106,7 @@ impl StatusBoard {
                     Severity::Warning => HookEvent::Warning,
                 };
                 let (kind, error) = (finding.kind.name(), Some(finding.message.clone()));
-                tracing::warn!(%cluster, repository, kind, error, help = in_settings(&finding.help), "needs attention");
+                tracing::warn!(%cluster, repository, kind, error, help = describe_help(finding, repository), "needs attention");
                 events.push(HookMessage { error, ..event(occasion, Some(kind)) });
             }
             // Without a backup, the limit counts from when one was first expected.

@@ -61,34 +61,46 @@ impl Explain for RepairError {
     fn advice(&self) -> Advice {
         match self {
             Self::State(OfflineError::InUse { .. }) | Self::Busy { .. } => {
-                advise!("stop etcd and anything that restarts it, such as systemd or the kubelet, then retry")
+                advise!(
+                    "stop etcd and anything that restarts it, such as systemd or the kubelet, then retry"
+                )
             }
             Self::State(OfflineError::NoLog { .. }) => advise!(
                 "specify the WAL directory" => WalDir,
-                "create a new data directory from the database alone: `lifeboat restore --from-data-dir DIR --db-only --data-dir NEW` (if the database is damaged too, replace `--db-only` with `--salvage`)",
+                "create a new data directory from the database alone: `lifeboat restore --from-data-dir DATA_DIR --db-only --data-dir NEW` (if the database is damaged too, replace `--db-only` with `--salvage`)",
             ),
             Self::State(error) if error.advice().offers(advice::Means::DatabaseOnly) => {
-                advise!("create a new data directory from the database alone: `lifeboat restore --from-data-dir DIR --db-only --data-dir NEW` (if the database is damaged too, replace `--db-only` with `--salvage`)")
+                advise!(
+                    "create a new data directory from the database alone: `lifeboat restore --from-data-dir DATA_DIR --db-only --data-dir NEW` (if the database is damaged too, replace `--db-only` with `--salvage`)"
+                )
             }
             Self::State(error) => error.advice(),
             Self::Room(error) => error.advice(),
-            Self::LostEntries { name, .. } | Self::NotAlone { name, .. } => advise!(
-                "if the other members have quorum, replace this one: `lifeboat recover replace CLUSTER.yaml {}`",
-                "restore all members: `lifeboat restore --from-data-dir DIR --all-members NEW`",
-            )
-            .about(advice::quote(name)),
-            Self::NotAMember { .. } => advise!("create a new cluster from this data: `lifeboat restore --from-data-dir DIR`"),
+            Self::LostEntries { .. } | Self::NotAlone { .. } => advise!(
+                "if the other members have quorum, run `lifeboat recover replace` on this member's host; otherwise, `lifeboat doctor` prints the cure"
+            ),
+            Self::NotAMember { .. } => advise!(
+                "create a new cluster from this data: `lifeboat restore --from-data-dir DATA_DIR --data-dir NEW`"
+            ),
             Self::MembersLost { .. } => advise!(
                 "specify a backup of this cluster" => BaseBackup,
-                "create a new cluster from the salvaged data: `lifeboat restore --from-data-dir DIR --salvage --data-dir NEW`",
+                "create a new cluster from the salvaged data: `lifeboat restore --from-data-dir DATA_DIR --salvage --data-dir NEW`",
             ),
             Self::Io { source, .. } if source.kind() == io::ErrorKind::PermissionDenied => {
                 advise!("run as the user that owns the data directory, or with sudo")
             }
-            Self::NoRoom(_) => advise!("free up disk space", "build the new files and keep the old ones on another disk" => AsideDir),
-            Self::Io { .. } => advise!("check the path and its disk, then retry; nothing was deleted"),
-            Self::Unfinished { .. } => advise!("run `lifeboat repair DIR` to finish the repair"),
-            Self::NothingToUndo { .. } => advise!("check its lifeboat-repair-N directories, which contain all replaced files"),
+            Self::NoRoom(_) => {
+                advise!("free up disk space", "build the new files and keep the old ones on another disk" => AsideDir)
+            }
+            Self::Io { .. } => {
+                advise!("check the path and its disk, then retry; nothing was deleted")
+            }
+            Self::Unfinished { .. } => {
+                advise!("run `lifeboat repair DATA_DIR` to finish the repair")
+            }
+            Self::NothingToUndo { .. } => {
+                advise!("check its lifeboat-repair-N directories, which contain all replaced files")
+            }
         }
     }
 }

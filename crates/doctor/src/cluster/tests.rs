@@ -15,6 +15,9 @@ fn raise_alarm(seen: &mut Observations, alarm: &str) {
     seen.states_mut().for_each(|state| state.alarms.push(format!("memberID:1 alarm:{alarm}")));
 }
 
+const DOCTOR: &str = "lifeboat doctor";
+const REBUILD_ALONE: &str = "lifeboat recover run --from-member newest --discover m1.test";
+
 #[test]
 fn one_failed_member_is_reported_by_how_it_fails() {
     for (fault, findings, commands, state) in [
@@ -59,7 +62,7 @@ fn a_backup_is_the_cure_for_quorum_loss_only_without_a_survivor() {
 }
 
 #[test]
-fn members_that_cannot_be_reached_from_here_are_no_reason_to_rebuild() {
+fn rebuild_without_unreached_members_is_only_an_alternative() {
     for (fault, has_quorum) in [(Silent, None), (Refused, Some(false))] {
         let mut seen = Observations { cluster_file: None, ..Observations::healthy(3) };
         seen.fail(0, Stalled);
@@ -67,8 +70,14 @@ fn members_that_cannot_be_reached_from_here_are_no_reason_to_rebuild() {
             seen.fail(index, fault);
             seen.members[index].local = None;
         }
-        let diagnosis = seen.assert_findings("no_quorum, member_down m2, member_down m3", &[]);
-        diagnosis.assert_mentions(&["may still serve"]);
+        let diagnosis = seen.assert_findings(
+            "no_quorum, member_down m2, member_down m3",
+            &[DOCTOR, DOCTOR, REBUILD_ALONE],
+        );
+        let [cause, rest @ ..] = &diagnosis.findings[..] else { panic!() };
+        assert!(cause.cure[2].only_if.as_ref().unwrap().contains("m2, m3 is gone for good"));
+        assert!(rest.iter().all(|it| it.follows_from == Some(cause.cause)));
+        assert_eq!(cause.evidence.concat().contains("may still serve"), fault == Silent);
         assert_eq!((diagnosis.has_quorum, diagnosis.unchecked.len()), (has_quorum, 2));
     }
 }
@@ -79,10 +88,13 @@ fn hosts_that_fail_over_ssh_count_against_the_quorum_only_with_a_stalled_member(
     for member in &mut seen.members[1..] {
         (member.live, member.host_error) = (None, Some("no response".into()));
     }
-    seen.assert_findings("host_unreachable m2, host_unreachable m3", &[]);
+    seen.assert_findings(
+        "host_unreachable m2, host_unreachable m3",
+        &["etcdctl --endpoints m1 member remove 2"],
+    );
     seen.fail(0, Stalled);
-    let diagnosis =
-        seen.assert_findings("no_quorum, host_unreachable m2, host_unreachable m3", &[]);
+    let diagnosis = seen
+        .assert_findings("no_quorum, host_unreachable m2, host_unreachable m3", &[REBUILD_FROM_M1]);
     assert_eq!(diagnosis.has_quorum, None);
 }
 
@@ -91,7 +103,10 @@ fn a_stalled_member_whose_peers_were_not_queried_reports_the_quorum() {
     let mut seen = Observations::healthy(3);
     seen.members.truncate(1);
     seen.fail(0, Stalled);
-    assert_eq!(seen.assert_findings("no_quorum", &[]).has_quorum, None);
+    assert_eq!(
+        seen.assert_findings("no_quorum", &[DOCTOR, DOCTOR, REBUILD_FROM_M1]).has_quorum,
+        None
+    );
 }
 
 #[test]
@@ -104,7 +119,12 @@ fn a_member_that_would_remove_the_others_at_its_next_start_is_a_fault() {
 #[test]
 fn a_member_that_was_not_queried_is_judged_by_the_links_of_its_peers() {
     for (links, findings, commands, unchecked) in [
-        (Some(vec![]), "member_down m3", &[REPLACE_M3][..], 0),
+        (
+            Some(vec![]),
+            "member_down m3",
+            &[DOCTOR, "etcdctl --endpoints m1 member remove 3"][..],
+            0,
+        ),
         (Some(vec![MemberId(3)]), "", &[], 1),
         (None, "", &[], 1),
     ] {
@@ -131,7 +151,7 @@ fn a_member_that_never_started_is_removed_if_there_is_quorum() {
 
 #[test]
 fn a_member_of_another_cluster_may_be_kept_if_it_has_the_higher_revision() {
-    let either = &[REPLACE_M3, REBUILD_FROM_M3][..];
+    let either = &[REBUILD_FROM_M3, REPLACE_M3][..];
     for (revision, commands) in [(1, &[REPLACE_M3][..]), (100, &[REPLACE_M3]), (101, either)] {
         let mut seen = Observations::healthy(3);
         let state = seen.states_mut().last().unwrap();
@@ -145,7 +165,7 @@ fn a_member_of_another_cluster_may_be_kept_if_it_has_the_higher_revision() {
 #[test]
 fn the_majority_of_hashes_decides_which_member_is_corrupt() {
     let disarm = "etcdctl --endpoints m1 alarm disarm";
-    let choose = "lifeboat recover run c.yaml --from-member MEMBER";
+    let choose = [REBUILD_FROM_M1, "lifeboat recover run c.yaml --from-member m2", REBUILD_FROM_M3];
     // A member without a hash is down.
     for (hashes, has_alarm, findings, commands) in [
         ([Some(7), Some(7), Some(7)], false, "", &[][..]),
@@ -153,7 +173,7 @@ fn the_majority_of_hashes_decides_which_member_is_corrupt() {
         ([Some(7), Some(7), Some(8)], true, "data_differs m3", &[REPLACE_M3]),
         ([Some(7), Some(7), None], true, "data_differs m3", &[REPLACE_M3]),
         ([Some(7), Some(7), Some(7)], true, "data_differs", &[disarm]),
-        ([Some(7), Some(8), Some(9)], false, "data_differs", &[choose]),
+        ([Some(7), Some(8), Some(9)], false, "data_differs", &choose),
         ([Some(7), Some(8), None], true, "data_differs, member_down m3", &["lifeboat doctor"]),
     ] {
         let mut seen = Observations::healthy(3);
@@ -223,10 +243,9 @@ fn an_unseen_member_that_cannot_have_quorum_is_omitted_from_a_rebuild() {
     seen.fail(0, Stalled);
     seen.fail(1, Silent);
     seen.members[1].local = None;
-    let rebuild = "lifeboat recover run --from-member newest --discover m1.test";
-    seen.assert_findings("no_quorum, member_down m2", &[rebuild]);
+    seen.assert_findings("no_quorum, member_down m2", &[DOCTOR, REBUILD_ALONE]);
     seen.fail(1, Hangs);
-    seen.assert_findings("no_quorum, member_down m2", &[]);
+    seen.assert_findings("no_quorum, member_down m2", &[DOCTOR]);
 }
 
 #[test]
@@ -234,5 +253,13 @@ fn a_second_lost_member_is_removed_before_a_replacement() {
     let mut seen = Observations::healthy(5);
     [2, 4].into_iter().for_each(|index| seen.fail(index, Refused));
     let remove = format!("etcdctl --endpoints m1 member remove {}", MemberId(5));
-    seen.assert_findings("member_down m3, member_down m5", &[&remove, REPLACE_M3]);
+    seen.assert_findings("member_down m3, member_down m5", &[REPLACE_M3, &remove, REPLACE_M3]);
+}
+
+#[test]
+fn rejected_user_is_no_evidence_against_the_quorum() {
+    let mut seen = Observations::healthy(2);
+    seen.fail(0, crate::live::FaultKind::Denied);
+    seen.fail(1, Refused);
+    assert_eq!(seen.assert_findings("login_required, member_down m2", &[]).has_quorum, None);
 }

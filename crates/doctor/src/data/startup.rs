@@ -1,16 +1,16 @@
 //! Why the data of a member that does not respond keeps it from starting.
 
-use super::{Contents, DamageKind, directory, has_responded, locate, versions};
+use super::{Contents, DamageKind, directory, has_responded, versions};
 use crate::{
     cluster::rebuild_from_member,
     diagnosis::is_explained,
     facts::{MemberFacts, Observations},
-    finding::{Cause, Finding, Step},
+    finding::{Cause, Finding, Step, only_if},
     live::ListedMember,
     logs::join_cluster,
 };
+use advice::Verb;
 use etcd_schema::ClusterId;
-use hosts::quote;
 
 /// A finding, and whether its cure continues with new data for the member.
 enum Fault {
@@ -38,7 +38,12 @@ pub(super) fn diagnose(seen: &Observations, findings: &mut Vec<Finding>) {
     let lost = faults.iter().filter(is_lost_voter).count();
     let voters = match seen.listed_members().iter().filter(|listed| !listed.is_learner).count() {
         0 if seen.cluster_file.is_some() => Some(seen.members.len()),
-        0 => None,
+        0 => {
+            let mut stored = seen.backups.iter().flat_map(|backups| &backups.report.clusters);
+            let is_alone = seen.members.len() + seen.unexamined.len() == 1;
+            (is_alone && stored.any(|it| it.backed_up.as_ref().is_some_and(|it| it.members == 1)))
+                .then_some(1)
+        }
         voters => Some(voters),
     };
     let is_quorum_lost =
@@ -49,14 +54,22 @@ pub(super) fn diagnose(seen: &Observations, findings: &mut Vec<Finding>) {
             Fault::DataLost(finding) if is_copy(seen, member) => finding.cure([Step::manual(
                 "the member itself serves, so this is not its current data; leave the member as it is",
             )]),
-            Fault::DataLost(finding) if is_quorum_lost => {
-                finding.cure(rebuild_from_member(seen, "as no quorum of members has its data"))
-            }
             Fault::DataLost(finding) => {
-                let alone = "if it is the only member, restore a backup instead (docs/runbook.md)";
-                let is_size_unknown = voters.is_none() && seen.has_quorum() != Some(true);
-                let alone = is_size_unknown.then(|| Step { text: alone.to_owned(), ..seen.restore_cluster() });
-                finding.cure(seen.replace_member(member)).cure(alone)
+                let unseen = seen.members.iter().filter(|it| it.is_unseen()).map(|it| &it.name);
+                let unseen = unseen.chain(&seen.unexamined).filter(|_| seen.has_quorum() != Some(true));
+                let mut steps = Vec::from_iter(unseen.filter_map(|it| MemberFacts::named(it).examine_host()));
+                if is_quorum_lost {
+                    steps.extend(rebuild_from_member(seen));
+                } else {
+                    steps.extend(seen.replace_member(member));
+                    if seen.reference().is_none() && (voters.is_none() || seen.cluster_file.is_none()) {
+                        steps.extend(only_if("no other member has its data", seen.restore_cluster(&[])));
+                    }
+                }
+                match finding.cure.iter().any(|it| it.verb == Some(Verb::Repair)) {
+                    true => finding.alternative("the repair fails", steps),
+                    false => finding.cure(steps),
+                }
             }
         });
     }
@@ -239,7 +252,7 @@ fn check_removal(seen: &Observations, member: &MemberFacts) -> Option<Fault> {
 }
 
 fn check_damage(seen: &Observations, member: &MemberFacts) -> Option<Fault> {
-    let (damage, files) = (member.data.damage.as_ref()?, locate(member)?);
+    let damage = member.data.damage.as_ref()?;
     let (wal, store) = (member.data.wal(), member.data.store());
     let is_behind = damage.kind == DamageKind::LostEntries
         && wal
@@ -251,10 +264,7 @@ fn check_damage(seen: &Observations, member: &MemberFacts) -> Option<Fault> {
     };
     let error = is_behind.then(|| "etcd can fail with `tocommit … is out of range`".to_owned());
     let finding = finding.evidence(damage.reasons.iter().cloned()).evidence(error);
-    let mut repair = format!("lifeboat repair {}", quote(&directory(member)));
-    let wal_dir = files.wal_dir.map(|dir| quote(&dir.to_string_lossy()));
-    repair.extend(wal_dir.map(|dir| format!(" --wal-dir {dir}")));
-    let in_place = |text| [member.stop(), Step::run(text, &repair).on(member), member.start()];
+    let in_place = |text| seen.repair(member, text);
     let is_alone = seen.listed_members().len() == 1;
     Some(match damage.kind {
         DamageKind::Repairable => Fault::Curable(
@@ -265,9 +275,10 @@ fn check_damage(seen: &Observations, member: &MemberFacts) -> Option<Fault> {
         ))),
         DamageKind::LostEntries => Fault::DataLost(finding),
         DamageKind::NeedsBase if seen.has_quorum() == Some(true) => Fault::DataLost(finding),
-        DamageKind::NeedsBase => Fault::DataLost(finding.cure([Step::manual(format!(
-            "to lose no writes, stop etcd and run `{repair}` with --repo URL or --base FILE, or without a backup try --salvage; continue only if that fails"
-        ))])),
+        DamageKind::NeedsBase => Fault::DataLost(finding.cure(in_place(match seen.invocation.has_repository {
+            true => "rebuild the data from a backup and the WAL; no writes are lost",
+            false => "rebuild the data; add --repo URL or --base FILE to lose no writes, or without a backup try --salvage",
+        }))),
         DamageKind::NoWal => {
             let finding = finding.cure([Step::manual(
                 "if its WAL is in another directory, specify that; otherwise continue",
@@ -276,9 +287,9 @@ fn check_damage(seen: &Observations, member: &MemberFacts) -> Option<Fault> {
                 return Some(Fault::DataLost(finding));
             }
             let name = member.data.members.first().map_or(&member.name, |own| &own.name);
-            let from = format!("--from-member {} --db-only", quote(name));
+            let from = Verb::Recover.with(["--from-member", name, "--db-only"]);
             let text = "rebuild the member from its database, which may lack the latest writes";
-            Fault::Curable(finding.cure([Step::run(text, seen.recover_command("run", &from))]))
+            Fault::Curable(finding.cure(seen.recover(text, from, Some(member), &[])))
         }
     })
 }

@@ -61,7 +61,7 @@ fn emptied_members_are_replaced_unless_they_are_the_majority() {
 fn a_directory_without_usable_data_is_never_healthy() {
     let first_start = Outline { has_database: true, is_empty: true, ..Outline::default() };
     let replace = "lifeboat recover replace";
-    let restore = "lifeboat recover run --backup REPOSITORY_OR_FILE";
+    let restore = "lifeboat recover run --backup REPOSITORY_OR_FILE --discover m1.test";
     for (contents, findings, commands) in [
         (Contents::Nothing, "not_data_directory m1", &[][..]),
         (Contents::Unreadable("permission denied".into()), "access_denied m1", &[]),
@@ -89,12 +89,12 @@ fn a_removed_member_may_be_kept_if_it_has_writes_that_the_cluster_lacks() {
     let mut seen = with_data(3, |_, store, _| store.revision = Revision(101));
     seen.fail(2, Refused);
     seen.states_mut().for_each(|state| state.members.truncate(2));
-    seen.assert_findings("member_removed m3", &[REPLACE_M3, REBUILD_FROM_M3]);
+    seen.assert_findings("member_removed m3", &[REBUILD_FROM_M3, REPLACE_M3]);
 }
 
 #[test]
 fn data_of_another_cluster_may_be_kept_if_it_has_the_higher_revision() {
-    let either = &[REPLACE_M3, REBUILD_FROM_M3][..];
+    let either = &[REBUILD_FROM_M3, REPLACE_M3][..];
     for (revision, commands) in [(1, &[REPLACE_M3][..]), (100, &[REPLACE_M3]), (101, either)] {
         let mut seen = with_data(3, |wal, store, _| {
             wal.cluster = ClusterId(2);
@@ -136,7 +136,8 @@ fn damage_gets_the_cure_that_loses_the_least() {
         let last = seen.members.len() - 1;
         seen.fail(last, Refused);
         seen.members[last].data.damage = Some(Damage { kind, reasons: vec!["the reason".into()] });
-        seen.assert_findings(findings, &[command]).assert_mentions(&[words]);
+        let commands = if command == backup { vec![repair, backup] } else { vec![command] };
+        seen.assert_findings(findings, &commands).assert_mentions(&[words]);
     }
 }
 

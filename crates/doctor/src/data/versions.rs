@@ -66,14 +66,15 @@ pub(super) fn check_binary(seen: &Observations, member: &MemberFacts) -> Option<
     };
     let finding = finding.evidence([versions, format!("etcd fails with `{error}`")]);
     let finding = finding.cure([Step::manual(lossless)]);
+    let condition = format!("you must run 3.{binary} now");
     if seen.has_quorum() != Some(true) {
-        return Some(finding.cure(convert(seen, member, binary, loss)));
+        return Some(finding.alternative(&condition, convert(seen, member, binary, loss)));
     }
     // A new member gets the cluster's version and v2 keys, so that helps only after a downgrade.
     let is_downgraded = data > binary
         && seen.serving().any(|(_, state)| parse_minor(&state.version) <= Some(binary));
     let replace = seen.replace_member(member).into_iter().filter(|_| is_downgraded);
-    Some(finding.cure(replace.map(|step| step.prefixed("or "))))
+    Some(finding.alternative(&condition, replace))
 }
 
 /// Restores the data for another version. Several members must all be restored from one source.
@@ -81,9 +82,14 @@ fn convert(seen: &Observations, member: &MemberFacts, minor: u32, loss: &str) ->
     let has_own_wal = locate(member).is_some_and(|files| files.wal_dir.is_none());
     let ([own], true) = (member.data.members(), has_own_wal) else {
         let text = format!(
-            "or, if all members are to run 3.{minor}, rebuild the cluster {loss} (set etcd.version to '3.{minor}' if the plan shows another)"
+            "rebuild the whole cluster {loss} (set etcd.version to '3.{minor}' if the plan shows another)"
         );
-        return vec![Step::run(text, seen.recover_command("run", "--from-member newest"))];
+        return seen.recover(
+            &text,
+            advice::Verb::Recover.with(["--from-member", "newest"]),
+            None,
+            &[],
+        );
     };
     let dir = directory(member);
     let path = |name: &str| quote(&format!("{dir}/{name}"));
@@ -98,7 +104,7 @@ fn convert(seen: &Observations, member: &MemberFacts, minor: u32, loss: &str) ->
         path(&new),
     );
     vec![
-        member.stop().prefixed(&format!("or, to run 3.{minor}, ")),
+        member.stop(),
         Step::run(format!("restore the data for 3.{minor}, {loss}"), restore).on(member),
         Step::run("put it in place, and keep the old data", swap).on(member),
         member.start(),

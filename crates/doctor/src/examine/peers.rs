@@ -2,11 +2,15 @@
 
 use super::{add_response, listens_on};
 use crate::{
-    facts::MemberFacts,
+    facts::{MemberFacts, Observations},
     live::{ListedMember, LiveFacts, Watch, address},
     membership::{ApiEndpoints, list_initial},
 };
 use etcd_live::Endpoint;
+use etcd_schema::MemberId;
+use futures::future::join_all;
+use std::time::Duration;
+use tokio::{net::TcpStream, time::timeout};
 
 /// The other members, as its data records them, or else its `--initial-cluster`.
 pub(super) fn list(member: &MemberFacts) -> Vec<ListedMember> {
@@ -56,6 +60,30 @@ pub(super) async fn query_unlisted(
         }
     }
     api
+}
+
+/// Finds the members that etcd still reports as connected, although neither of their ports responds.
+/// After a power loss, that report lasts for minutes.
+pub(super) async fn find_silent(seen: &Observations, limit: Duration) -> Vec<MemberId> {
+    // Behind a port forward, no advertised address is reachable.
+    let is_in_network = seen.responding().any(|(member, state)| {
+        let own = state.own_entry().zip(member.live.as_ref());
+        member.local.is_some() || own.is_some_and(|(own, live)| own.has_client_url(&live.endpoint))
+    });
+    let doubtful = seen.listed_members().iter().filter(|listed| {
+        is_in_network
+            && seen.is_linked(listed.id) != Some(false)
+            && !seen.members.iter().any(|it| it.is(listed) && !it.is_unseen())
+    });
+    let probes = doubtful.map(async |listed| {
+        let url = listed.peer_urls.first().filter(|url| url.starts_with("http"))?;
+        let connected = timeout(limit, TcpStream::connect(address(url))).await;
+        (!matches!(connected, Ok(Ok(_)))).then_some(listed.id)
+    });
+    match seen.serving().next() {
+        Some(_) => join_all(probes).await.into_iter().flatten().collect(),
+        None => Vec::new(),
+    }
 }
 
 /// Gives a peer without a client URL the member's own scheme and port, on the peer's host.

@@ -33,7 +33,7 @@ pub(super) fn report(member: &MemberFacts, (count, limit): (usize, usize)) -> Fi
                 "find the clients that hold many connections with `ss -tn`, and stop them",
             ),
             Step::manual(
-                "or raise its limit of open files (LimitNOFILE=65536 in its unit, or in that of the container runtime), and restart it",
+                "if that is not enough, raise its limit of open files (LimitNOFILE=65536 in its unit, or in that of the container runtime), and restart it",
             ),
         ])
 }

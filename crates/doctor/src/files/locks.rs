@@ -86,7 +86,10 @@ pub(super) fn report_rival(member: &MemberFacts) -> Option<Finding> {
             )])
             .cure([
                 Step::run("to keep the pod, disable the unit", disable).on(member),
-                Step::manual(format!("or, to keep the unit, move {manifest} out of its directory")),
+                Step {
+                    only_if: Some("you would rather keep the unit".to_owned()),
+                    ..Step::manual(format!("move {manifest} out of its directory"))
+                },
             ]),
     )
 }

@@ -13,7 +13,6 @@ use crate::{
     live::FaultKind,
 };
 use hosts::quote;
-use std::path::Path;
 
 pub(crate) fn diagnose(seen: &Observations, findings: &mut Vec<Finding>) {
     // One faulty member makes all others log errors.
@@ -79,12 +78,7 @@ fn report_exit(seen: &Observations, member: &MemberFacts) -> Option<Finding> {
             Finding { cure: join_cluster(seen, member), ..finding }
         }
         Cause::DataDamaged if seen.has_quorum() != Some(true) => {
-            let show = |path: &Path| quote(&path.to_string_lossy());
-            let wal = local.wal_dir.as_deref().map(|dir| format!(" --wal-dir {}", show(dir)));
-            let data = local.data_dir.as_deref().map_or("DIR".to_owned(), show);
-            let repair = format!("lifeboat repair {data}{}", wal.unwrap_or_default());
-            let repair = Step::run("repair its data", repair).on(member);
-            finding.cure([member.stop(), repair, member.start()])
+            finding.cure(seen.repair(member, "repair its data"))
         }
         _ if message.cure.is_empty() => finding.cure(seen.replace_member(member)),
         _ => finding.cure([member.start()]),
@@ -153,9 +147,7 @@ fn report_peers(seen: &Observations, member: &MemberFacts) -> Option<Finding> {
 /// A disk that has just stalled explains a member that hangs, unless another member is gone.
 fn report_stall(seen: &Observations, member: &MemberFacts) -> Option<Finding> {
     let stalls = member.log.stalls.as_ref().filter(|it| it.count > 1 && member.has_failed())?;
-    let is_gone =
-        |it: &MemberFacts| matches!(it.fault(), Some(FaultKind::Refused | FaultKind::Silent));
-    let age_max = if seen.members.iter().any(is_gone) { ONGOING_SECONDS } else { WARNING_SECONDS };
+    let age_max = if seen.has_absent_member() { ONGOING_SECONDS } else { WARNING_SECONDS };
     let finding = Finding::about(member, Cause::DiskStalled, "waits for its disk");
     (stalls.seconds <= age_max)
         .then(|| finding.evidence([stalls.describe()]).cure([Step::manual(DISK_CURE)]))
@@ -171,7 +163,9 @@ pub(crate) fn add_evidence(seen: &Observations, findings: &mut [Finding]) {
         let own = findings
             .iter()
             .position(|it| it.is_fault() && it.member.as_ref() == Some(&member.name));
-        let at = own.or_else(|| findings.iter().position(|it| it.cause == Cause::NoQuorum));
+        // Members that are down explain a lack of quorum.
+        let is_quorum = |it: &Finding| it.cause == Cause::NoQuorum && !seen.has_absent_member();
+        let at = own.or_else(|| findings.iter().position(is_quorum));
         let Some(finding) = at.map(|at| &mut findings[at]) else { continue };
         let (log, name) = (&member.log, &member.name);
         let which = if log.is_exit_current { "its last start" } else { "an earlier start" };

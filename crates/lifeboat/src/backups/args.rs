@@ -5,6 +5,7 @@ use crate::{
     default_config,
     permissions::find_denied_path,
     report::{self, Exit, Failure},
+    selection::suggest,
 };
 use codec::{Identities, SecretString};
 use jiff::Timestamp;
@@ -119,7 +120,11 @@ impl RepositoryArgs {
         };
         match (named, repo) {
             (Some(named), _) => open_configured(named),
-            (None, Some(repo)) => place(repo),
+            (None, Some(repo)) => {
+                let mut sections = config.iter().flat_map(|config| &config.repositories);
+                let section = sections.find(|it| default_config::is_at(it, repo));
+                section.and_then(open_with_keys).map_or_else(|| place(repo), Ok)
+            }
             (None, None) => Err(usage(
                 "no repository specified",
                 "pass --repo DIR|URL or set LIFEBOAT_REPO; on an etcd host, `lifeboat init` sets a default",
@@ -251,8 +256,20 @@ fn unknown_repository(repo: &str, known: &[RepositorySettings]) -> Failure {
     )
 }
 
+/// Opens a configured repository that was named by its URL. It keeps the credentials and the keys
+/// that this user can read, but no other setting.
+fn open_with_keys(section: &RepositorySettings) -> Option<ChosenRepository> {
+    let store = RepositoryAccess::open_without_identities(section, report_waiting()).ok()?.store;
+    let has_keys = section.identities.iter().all(|file| std::fs::File::open(file).is_ok());
+    let section = has_keys.then(|| section.clone());
+    Some(ChosenRepository { name: store.url().to_owned(), store, settings: None, section })
+}
+
 /// The repository of a URL.
 pub(crate) fn place(repo: &str) -> Result<ChosenRepository, Failure> {
+    if let Some(chosen) = default_config::find_by_url(repo).as_ref().and_then(open_with_keys) {
+        return Ok(chosen);
+    }
     let options = StoreOptions { while_waiting: report_waiting(), ..StoreOptions::default() };
     let store = Store::open(repo, &options)?;
     Ok(ChosenRepository { name: store.url().to_owned(), store, settings: None, section: None })
@@ -479,7 +496,7 @@ pub(crate) async fn one_cluster(
         [] => Err(Failure::new(
             Exit::Failed,
             format!("{} has no backups", repository.store().url()),
-            "create one with `lifeboat backup`",
+            suggest("create one with `lifeboat backup`"),
         )),
         several => Err(Failure::new(
             Exit::Usage,

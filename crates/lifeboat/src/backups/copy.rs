@@ -98,7 +98,10 @@ impl CopyArgs {
                 let mut ids = select_backups(&listing, &self.targets, |at| self.filter.covers(at))?;
                 if self.targets.contains(&Target::Newest) {
                     add_other_lines(&listing, &mut ids);
-                    warn_fallen(listing.fallen_revision(Timestamp::now()).as_ref());
+                    warn_fallen(
+                        listing.fallen_revision(Timestamp::now()).as_ref(),
+                        &listing.cluster,
+                    );
                 }
                 // What was asked for by name was found; of all others, none is left out in silence.
                 if self.targets.is_empty() {

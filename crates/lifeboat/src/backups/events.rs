@@ -10,19 +10,24 @@ use units::Revision;
 pub(crate) struct Show(Arc<PrinterState>);
 
 struct PrinterState {
+    cluster: Option<String>,
     repositories: Vec<String>,
     bar: Mutex<Option<ByteProgress>>,
 }
 
 impl Show {
-    pub(crate) fn new(repositories: Vec<String>) -> Self {
-        Self(Arc::new(PrinterState { repositories, bar: Mutex::default() }))
+    pub(crate) fn new(cluster: &str, repositories: Vec<String>) -> Self {
+        Self(Arc::new(PrinterState {
+            cluster: Some(cluster.to_owned()),
+            repositories,
+            bar: Mutex::default(),
+        }))
     }
 
     /// One of something that is read back, of so many bytes.
     pub(crate) fn reading(total: u64) -> Self {
         let bar = Mutex::new(Some(ByteProgress::new("reading", total)));
-        Self(Arc::new(PrinterState { repositories: Vec::new(), bar }))
+        Self(Arc::new(PrinterState { cluster: None, repositories: Vec::new(), bar }))
     }
 
     pub(crate) fn watcher(&self) -> Watcher {
@@ -32,6 +37,14 @@ impl Show {
 }
 
 impl PrinterState {
+    /// A hint about the cluster in one of the repositories.
+    fn help(&self, advice: &advice::Advice, repository: usize) -> String {
+        // A URL that was passed has options which its name lacks.
+        let name = self.repositories.get(repository).filter(|it| !it.contains('/'));
+        let selection = advice::Selection::default().with("cluster", &self.cluster);
+        in_flags(&advice.selecting(&selection.with("repo", name)))
+    }
+
     fn show(&self, event: Event) {
         let mut bar = self.bar.lock().expect("no holder of the lock panics");
         // A bar that is there would be torn by a line of text.
@@ -72,7 +85,7 @@ impl PrinterState {
             Event::Opened { repository, is_new: true, .. } => {
                 tell_new_repository(&self.repositories[repository]);
             }
-            Event::Committed { manifest, .. } => {
+            Event::Committed { manifest, repository } => {
                 if let Some(doubt) = &manifest.etcd.doubt {
                     stderr_line!("warning: newer data may exist: {doubt}");
                 }
@@ -80,12 +93,15 @@ impl PrinterState {
                 let mut deletions =
                     losses.flat_map(|losses| losses.list_deletions(&manifest, manifest.finished));
                 if let Some(loss) = deletions.find(|loss| loss.after.backup == manifest.id) {
-                    stderr_line!("warning: {loss}\nhelp: {}", in_flags(&loss.advice(manifest.id)));
+                    stderr_line!(
+                        "warning: {loss}\nhelp: {}",
+                        self.help(&loss.advice(manifest.id), repository)
+                    );
                 }
             }
             Event::RevisionFell { repository, fallen } => {
                 stderr_line!("WARNING: in {}: {fallen}", self.repositories[repository]);
-                stderr_line!("help: {}", in_flags(&fallen.advice()));
+                stderr_line!("help: {}", self.help(&fallen.advice(), repository));
             }
             Event::NeedUnmet(need) => {
                 stderr_line!("warning: {need}\nhelp: {}", in_flags(&need.advice()));

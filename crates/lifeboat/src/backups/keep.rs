@@ -109,7 +109,7 @@ impl KeepArgs {
     ) -> Result<(), Failure> {
         let listing = repository.backups_near(cluster, target, Timestamp::now()).await?;
         let found = listing.find_to_protect(target, Timestamp::now())?;
-        warn_fallen(found.fallen.as_ref());
+        warn_fallen(found.fallen.as_ref(), &listing.cluster);
         let backup = found.backup;
         let by = std::env::var("USER").ok();
         let pin = Pin::new(backup.id(), self.note.clone(), by, Timestamp::now());

@@ -6,7 +6,8 @@ use super::args::{BackupFilter, RepositoryArgs, warn_if_hidden};
 use crate::{
     context::{CommandContext, block_on},
     output::{self, Format, humanize_bytes},
-    report::{Exit, Failure, help, in_flags},
+    report::{Exit, Failure, for_cluster, help},
+    selection::suggest,
 };
 use jiff::Timestamp;
 #[cfg(feature = "operator")]
@@ -134,8 +135,8 @@ impl ListArgs {
         for listing in &listings {
             tell_rest(listing);
         }
-        for (_, fallen) in &fallen {
-            warn_fallen(Some(fallen));
+        for (cluster, fallen) in &fallen {
+            warn_fallen(Some(fallen), cluster);
         }
         let is_default_format = context.format == Format::Simple && !context.has_format_flag;
         output::print_result(&match is_default_format && stdout().is_terminal() {
@@ -159,8 +160,10 @@ impl ListArgs {
                     false => Exit::Failed,
                 },
                 format!("damaged, incomplete or unreadable backups: {bad}"),
-                "see the STATE column, the warnings and `lifeboat show NAME`; `lifeboat prune` \
+                suggest(
+                    "see the STATE column, the warnings and `lifeboat show NAME`; `lifeboat prune` \
                  removes a damaged backup once a newer one is verified",
+                ),
             )),
         }
     }
@@ -212,7 +215,7 @@ fn tell_rest(listing: &Listing) {
     let (count, bytes) = (unfinished().count(), unfinished().map(OrphanFolder::stored_bytes).sum());
     if count > 0 {
         info_line!(
-            "note: {count} unfinished or abandoned backup{} of {} ({}); `lifeboat prune` removes them after 24 hours",
+            "note: {count} unfinished or abandoned backup{} of {} ({}); pruning removes them after 24 hours",
             if count == 1 { "" } else { "s" },
             listing.cluster,
             humanize_bytes(bytes)
@@ -232,10 +235,10 @@ pub(super) fn unreadable_failure(listing: &Listing) -> Option<Failure> {
 }
 
 /// Says that time and revision disagree on which backup is the newest, and what to do about it.
-pub(crate) fn warn_fallen(fallen: Option<&FallenRevision>) {
+pub(crate) fn warn_fallen(fallen: Option<&FallenRevision>, cluster: &repository::ClusterName) {
     if let Some(fallen) = fallen {
         stderr_line!("warning: {fallen}");
-        stderr_line!("help: {}", in_flags(&fallen.advice()));
+        stderr_line!("help: {}", for_cluster(&fallen.advice(), cluster));
     }
 }
 

@@ -223,10 +223,10 @@ impl PruneArgs {
                 humanize_bytes(bytes_hidden)
             );
         }
-        warn_fallen(fallen.as_ref());
+        warn_fallen(fallen.as_ref(), cluster);
         if let Some(shared) = shared_name {
             stderr_line!("warning: {shared}, so those that may be the other cluster's are kept");
-            stderr_line!("help: {}", crate::report::in_flags(&shared.advice()));
+            stderr_line!("help: {}", crate::report::for_cluster(&shared.advice(), cluster));
         }
         if let Some(over) = over_size {
             stderr_line!(
@@ -392,7 +392,7 @@ fn check(cluster: &ClusterName, report: &PruneReport) -> Result<(), Failure> {
         last => Err(Failure::new(
             Exit::Failed,
             format!("cannot remove {undone} of the backups of {cluster}"),
-            last.map_or_else(|| "run `lifeboat prune` again".to_owned(), help),
+            last.map_or_else(|| "run the same command again".to_owned(), help),
         )),
     }
 }

@@ -12,6 +12,7 @@ use crate::{
     report::{Exit, Failure},
     restore_args::{NewClusterArgs, PlannedCluster},
     revision_bump::find_live_floor,
+    selection::selection,
     source_args::{SourceArgs, report_choice},
     undone::{UndoneLookup, UndoneSummary},
 };
@@ -63,15 +64,12 @@ pub(crate) struct RestoreArgs {
 fn name_next_backup(failure: Failure, chosen: &ChosenPoint) -> Failure {
     match chosen.next {
         _ if failure.exit == Exit::Damaged && chosen.replay.is_some() => Failure {
-            help: Some(format!(
-                "run `lifeboat verify {}` to mark the backup as damaged, then rerun this command to replay history from an earlier backup",
-                chosen.backup.id()
+            help: Some(selection().complete("run `lifeboat verify {}` to mark the backup as damaged, then rerun this command to replay history from an earlier backup", &[chosen.backup.id().to_string()]
             )),
             ..failure
         },
         Some(id) if failure.exit == Exit::Damaged => Failure {
-            help: Some(format!(
-                "restore the next usable backup with --at {id}, or run `lifeboat verify` to mark the damaged one so that it is skipped"
+            help: Some(selection().complete("restore the next usable backup with --at {}, or run `lifeboat verify` to mark the damaged one so that it is skipped", &[id.to_string()]
             )),
             ..failure
         },

@@ -47,7 +47,7 @@ impl ShowArgs {
             let listing = repository.backups_near(&cluster, &self.target, Timestamp::now()).await?;
             warn_unreadable(&listing);
             let found = listing.find(&self.target, Timestamp::now())?;
-            warn_fallen(found.fallen.as_ref());
+            warn_fallen(found.fallen.as_ref(), &listing.cluster);
             let damage = repository.damage(&cluster, found.backup.id()).await?;
             for finding in damage.iter().flat_map(|damage| &damage.findings) {
                 stderr_line!("finding: {finding}");

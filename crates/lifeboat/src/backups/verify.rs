@@ -12,6 +12,7 @@ use crate::{
     interrupt::Interrupt,
     output::{self, Format},
     report::{Exit, Failure, help},
+    selection::suggest,
 };
 use advice::Explain;
 use backup::verify::ObjectScope;
@@ -267,7 +268,9 @@ fn failure_of(backup: &ListedBackup, verdict: &BackupVerdict) -> Option<Failure>
     match verdict {
         BackupVerdict::Damaged(_) => Some(Failure::damaged(
             format!("backup {} is damaged", backup.id()),
-            "restore from another backup; `lifeboat prune` removes this one once a newer one is verified",
+            suggest(
+                "restore from another backup; `lifeboat prune` removes this one once a newer one is verified",
+            ),
         )),
         BackupVerdict::Unknown(error) => {
             let message = format!("cannot verify backup {}", backup.id());

@@ -6,15 +6,17 @@ use crate::{
         load_settings, read_cluster_setting, report_waiting, setting,
     },
     context::CommandContext,
+    default_config,
     interrupt::Interrupt,
     report::{Exit, Failure},
+    selection::suggest,
 };
+use advice::Selection;
 use backup::Source;
 use doctor::{Examination, Scope};
 use etcd_live::{Connector, Endpoint, choose, one_line};
-use hosts::quote;
 use repository::ClusterName;
-use settings::{ClusterSettings, Settings};
+use settings::{ClusterSettings, DEFAULT_FILE, Settings};
 use status::{StatusOptions, StatusReport, StatusSource, read_status};
 
 /// Where the backups of the examined cluster are.
@@ -41,7 +43,16 @@ impl Backups {
                 cluster.or(backup.cluster.unwrap_or(spec.cluster.clone()).to_string().parse().ok());
             repo = repo.or(backup.repo);
         }
-        let config = load_settings(flags.config.as_deref())?;
+        let mut file = flags.config.clone();
+        let mut config = load_settings(flags.config.as_deref())?;
+        // The cures need the host's recipients and endpoints, also if its repository is named by URL.
+        if matches!(scope, Scope::ThisHost { .. })
+            && let (None, Some(own)) = (&config, default_config::load())
+            && cluster.as_ref().is_none_or(|name| own.cluster(name).is_some())
+            && let Some(section) = repo.as_deref().and_then(default_config::find_by_url)
+        {
+            (config, repo, file) = (Some(own), Some(section.name), Some(DEFAULT_FILE.into()));
+        }
         let configured = config.iter().flat_map(|config| &config.clusters);
         let mut matching = configured.filter(|configured| match (&cluster, scope) {
             (Some(name), _) => configured.name == *name,
@@ -64,7 +75,18 @@ impl Backups {
             _ if repo.is_some() => return Err(ask_for_cluster()),
             _ => return Ok(None),
         };
-        let repository = RepositoryArgs { repo, config: flags.config.clone() };
+        // Backups of another cluster would make this host's etcd look as if it had lost data.
+        if matches!(scope, Scope::ThisHost { endpoints, .. } if endpoints.is_empty())
+            && config.as_ref().is_none_or(|config| config.cluster(&cluster).is_none())
+            && let Some((repo, own)) = repo.as_ref().zip(default_config::load())
+            && own.cluster(&cluster).is_none()
+            && own.repositories.iter().any(|it| it.name == *repo || default_config::is_at(it, repo))
+        {
+            let message = format!("this host is not set up for the cluster {cluster}");
+            let help = format!("run this on a host of {cluster}, or pass its --endpoints");
+            return Err(Failure::new(Exit::Usage, message, help));
+        }
+        let repository = RepositoryArgs { repo, config: file };
         if repository.repo.is_some() {
             // Cures repeat the URL, so one with a password must be rejected first.
             repository.place()?;
@@ -77,25 +99,24 @@ impl Backups {
         self.config.as_ref()?.cluster(&self.cluster)
     }
 
-    /// The flags with which another command finds the repository.
-    pub(super) fn flags(&self, repo_flag: &str) -> String {
-        let config = self.repository.config.iter().map(|file| ("--config", file.to_string_lossy()));
-        let repo = self.repository.repo.iter().map(|repo| (repo_flag, repo.into()));
-        let flags: Vec<_> =
-            config.chain(repo).map(|(flag, it)| format!("{flag} {}", quote(&it))).collect();
-        flags.join(" ")
+    /// The repository and the cluster, for another command.
+    pub(super) fn selection(&self) -> Selection {
+        let has_several = self.config.as_ref().is_some_and(|it| it.repositories.len() > 1);
+        let own = self.settings().filter(|_| has_several);
+        let own = own
+            .and_then(|it| it.history_repository().or(it.repositories.first().map(String::as_str)));
+        let selection = Selection::default().with("repo", self.repository.repo.as_deref().or(own));
+        selection.with("cluster", [self.cluster.as_str()])
     }
 
     /// Whether the repository, too, comes from the config file.
     pub(super) fn is_configured(&self) -> bool {
+        let named = self.config.as_ref().zip(self.repository.repo.as_ref());
         self.repository.repo.is_none()
-    }
-
-    /// A command with the flags that select this cluster's backups.
-    pub(super) fn command(&self, name: &str) -> String {
-        format!("lifeboat {name} --cluster {} {}", self.cluster, self.flags("--repo"))
-            .trim_end()
-            .to_owned()
+            || self
+                .settings()
+                .and(named)
+                .is_some_and(|(config, name)| config.repository(name).is_some())
     }
 
     pub(super) async fn read_status(&self) -> Result<StatusReport, Failure> {
@@ -142,7 +163,9 @@ impl Backups {
             }
         }
         let names: Vec<_> = job.targets.iter().map(|target| target.name.clone()).collect();
-        let report = backup::run(&job, &Show::new(names).watcher(), interrupt.wait()).await?;
+        let report =
+            backup::run(&job, &Show::new(job.cluster.as_str(), names).watcher(), interrupt.wait())
+                .await?;
         let mut errors = Vec::new();
         for target in &report.results {
             match &target.result {
@@ -156,7 +179,7 @@ impl Backups {
             Some(kind) if errors.len() == report.results.len() => Err(Failure::new(
                 kind.into(),
                 errors.join("; "),
-                "take a backup with `lifeboat backup`",
+                suggest("take a backup with `lifeboat backup`"),
             )),
             _ => {
                 errors.iter().for_each(|error| stderr_line!("warning: {error}"));

@@ -1,13 +1,14 @@
 //! A diagnosis as text.
 
 use crate::output::escape_to_one_line;
-use doctor::{Diagnosis, Finding, Severity};
+use doctor::{Diagnosis, Finding, Severity, Step};
 use std::collections::BTreeMap;
 
 pub(super) fn render(diagnosis: &Diagnosis) -> String {
     let mut text = format!("{}\n", summarize(diagnosis));
     for finding in &diagnosis.findings {
-        text += &format!("\n{}", render_finding(finding));
+        text.extend(finding.follows_from.is_none().then_some('\n'));
+        text += &render_finding(finding);
     }
     let mut unchecked = diagnosis.unchecked.clone();
     if diagnosis.healthy {
@@ -34,10 +35,11 @@ fn describe_skipped(diagnosis: &Diagnosis) -> Vec<String> {
 }
 
 fn summarize(diagnosis: &Diagnosis) -> String {
-    let faults = diagnosis.faults().count();
+    let causes = diagnosis.findings.iter().filter(|it| it.follows_from.is_none());
+    let faults = causes.clone().filter(|it| it.severity == Severity::Fault).count();
     let count =
         |count: usize, noun: &str| format!("{count} {noun}{}", if count == 1 { "" } else { "s" });
-    let verdict = match (faults, diagnosis.findings.len() - faults) {
+    let verdict = match (faults, causes.count() - faults) {
         (0, 0) => "No fault found".to_owned(),
         (0, warnings) => format!("No fault found, {}", count(warnings, "warning")),
         (faults, 0) => format!("Found {}", count(faults, "fault")),
@@ -47,9 +49,11 @@ fn summarize(diagnosis: &Diagnosis) -> String {
     };
     let incomplete = diagnosis.checks.iter().filter(|it| !it.skipped.is_empty());
     let incomplete = incomplete.map(|it| it.check.describe()).collect::<Vec<_>>().join(", ");
-    let verdict = match diagnosis.members.iter().filter(|it| it.state == "no_response").count() {
-        silent @ 1.. if faults == 0 => {
-            format!("{verdict}, but {} cannot be reached from here", count(silent, "member"))
+    let membership = diagnosis.checks.iter().filter(|it| it.check == doctor::Check::OneCluster);
+    let unreached = Vec::from_iter(membership.flat_map(|it| it.skipped.clone())).join(", ");
+    let verdict = match diagnosis.has_quorum {
+        Some(true) if faults == 0 && !unreached.is_empty() => {
+            format!("Incomplete: {} cannot be reached from here", escape_to_one_line(&unreached))
         }
         _ if faults == 0 && !incomplete.is_empty() => {
             format!("{verdict}, but not fully checked: {incomplete}")
@@ -67,19 +71,42 @@ fn summarize(diagnosis: &Diagnosis) -> String {
 
 /// The cause, its evidence, and the steps of its cure.
 pub(crate) fn render_finding(finding: &Finding) -> String {
+    if finding.follows_from.is_some() {
+        let evidence = finding.evidence.iter().map(|evidence| line("    - ", evidence));
+        return line("  Also: ", &finding.summary) + &String::from_iter(evidence);
+    }
     let label = if finding.severity == Severity::Fault { "FAULT: " } else { "warning: " };
     let mut text = line(label, &finding.summary);
     text.extend(finding.evidence.iter().map(|evidence| line("  - ", evidence)));
-    for (number, step) in (1..).zip(&finding.cure) {
-        let label =
-            if finding.cure.len() == 1 { "  To fix: ".to_owned() } else { format!("  {number}. ") };
-        text.extend((number == 1 && finding.cure.len() > 1).then_some("  To fix:\n"));
-        let host = step.host.as_ref().map(|host| format!(" (on {host})")).unwrap_or_default();
-        let colon = if step.command.is_some() { ":" } else { "" };
-        text += &line(&label, &format!("{}{host}{colon}", step.text));
-        text.extend(step.command.iter().map(|command| line("       ", command)));
+    for steps in finding.cure.chunk_by(|one, next| one.only_if == next.only_if) {
+        let steps =
+            steps.chunk_by(|one, next| (&one.text, &one.command) == (&next.text, &next.command));
+        let steps = Vec::from_iter(steps);
+        let condition = steps[0][0].only_if.as_ref();
+        text.extend(condition.map(|it| line("  Only if ", &format!("{it}:"))));
+        text.extend((condition.is_none() && steps.len() > 1).then_some("  To fix:\n"));
+        for (number, on_hosts) in (1..).zip(&steps) {
+            let label = match (condition, steps.len()) {
+                (Some(_), _) => "     ".to_owned(),
+                (None, 1) => "  To fix: ".to_owned(),
+                (None, _) => format!("  {number}. "),
+            };
+            text += &render_step(&label, on_hosts);
+        }
     }
     text
+}
+
+/// One step, which may be repeated on several hosts.
+fn render_step(label: &str, on_hosts: &[Step]) -> String {
+    let hosts = Vec::from_iter(on_hosts.iter().map(|it| it.host.as_deref().unwrap_or("this host")));
+    let has_host = on_hosts.iter().any(|it| it.host.is_some());
+    let hosts = if has_host { format!(" (on {})", hosts.join(", ")) } else { String::new() };
+    let Step { text, command, .. } = &on_hosts[0];
+    match command {
+        Some(command) => line(label, &format!("{text}{hosts}:")) + &line("       ", command),
+        None => line(label, &format!("{text}{hosts}")),
+    }
 }
 
 fn line(prefix: &str, text: &str) -> String {

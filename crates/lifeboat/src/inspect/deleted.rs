@@ -2,7 +2,6 @@
 
 use super::{
     args::{SelectionArgs, ViewArgs},
-    command_line::{quote_bytes, repeat_flags},
     past::{OccurrenceJson, PastArgs, report_coverage, revision_cell},
     render::KeyJson,
 };
@@ -12,7 +11,9 @@ use crate::{
     control_characters::escape_bytes,
     output::{self, Format, escape_to_one_line},
     report::Failure,
+    selection::repeat_flags,
 };
+use advice::quote_bytes;
 use history::RestorePoint;
 use inspect::{Accident, Deletion, Follow, ObjectName, find_accidents};
 use jiff::SignedDuration;

@@ -26,8 +26,7 @@ pub(crate) struct ClusterHealthArgs {}
 
 impl ClusterHealthArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
-        let connector = Connector::new(context.connection.connect_options()?)?;
-        let endpoints = context.connection.endpoints()?;
+        let (connector, endpoints) = context.connect()?;
         let members = block_on(async { Ok(members_of(&connector, &endpoints).await) })?;
         let members = match members {
             Ok(members) => members.members,

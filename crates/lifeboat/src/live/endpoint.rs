@@ -35,8 +35,7 @@ enum EndpointCommand {
 
 impl EndpointArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
-        let connector = Connector::new(context.connection.connect_options()?)?;
-        let given = context.connection.endpoints()?;
+        let (connector, given) = context.connect()?;
         block_on(async {
             let endpoints =
                 if self.cluster { announced_endpoints(&connector, &given).await? } else { given };

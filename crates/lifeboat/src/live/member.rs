@@ -1,6 +1,6 @@
 //! `member list`: who belongs to the cluster.
 
-use etcd_live::{Connector, Member, Members, members_of};
+use etcd_live::{Member, Members, members_of};
 
 use super::wire::{HexMembersJson, MembersJson, header_fields, id_in_fields};
 use crate::context::{CommandContext, block_on};
@@ -49,8 +49,7 @@ impl MemberCommand {
 
 impl MemberListArgs {
     fn run(&self, context: &CommandContext) -> Result<(), Failure> {
-        let connector = Connector::new(context.connection.connect_options()?)?;
-        let endpoints = context.connection.endpoints()?;
+        let (connector, endpoints) = context.connect()?;
         let members =
             block_on(async { members_of(&connector, &endpoints).await.map_err(Failure::from) })?;
         let style = Style { hex: self.hex || context.style.hex, ..context.style };

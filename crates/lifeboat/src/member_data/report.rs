@@ -2,7 +2,9 @@
 
 use super::salvage::{SalvageJson, report_salvage};
 use crate::encryption_at_rest::{ObjectsJson, report_objects};
-use crate::{commands::findings::print_finding, control_characters::escape_bytes};
+use crate::{
+    commands::findings::print_finding, control_characters::escape_bytes, selection::suggest,
+};
 use data_dir::{
     BaseOrigin, DatabaseCheck, Disagreement, GUESSED_TTL_SECONDS, Replayed, StateReport, TimeBounds,
 };
@@ -30,11 +32,17 @@ pub(crate) fn report_state(report: &StateReport) {
             kept @ (Disagreement::DatabaseKept { only_in_wal: 1.., .. }
             | Disagreement::SuspectDatabaseKept),
         ) => stderr_line!(
-            "warning: {kept}\nhelp: `lifeboat repair DIR --prefer-wal` replaces the database with the replay"
+            "warning: {kept}\nhelp: {}",
+            suggest(
+                "`lifeboat repair DATA_DIR --prefer-wal` replaces the database with the replay"
+            )
         ),
         Some(kept @ Disagreement::UnconfirmedBackup) => stderr_line!(
-            "warning: {kept}\nhelp: if the backup was taken after the last restore, the database is \
-             damaged, and `lifeboat repair DIR --base FILE --prefer-wal` replaces it"
+            "warning: {kept}\nhelp: {}",
+            suggest(
+                "if the backup was taken after the last restore, the database is \
+             damaged, and `lifeboat repair DATA_DIR --base FILE --prefer-wal` replaces it"
+            )
         ),
         Some(other) => stderr_line!("warning: {other}"),
     }

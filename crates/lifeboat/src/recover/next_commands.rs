@@ -1,11 +1,11 @@
-//! The commands that an operator can run next, ready to be copied: with the cluster's file and the folder of runs of this one.
+//! Chooses the commands that can follow a recovery or its refusal.
 
-use super::args::{ClusterArgs, ProgramArgs, RunsArgs};
+use super::args::{ClusterArgs, ProgramArgs};
 use crate::{
-    connection::ConnectionArgs,
-    inspect::command_line::repeat_flags,
     report::{Failure, help},
+    selection::{repeat_flags, selection},
 };
+use advice::{Selection, Verb};
 use hosts::{platform::replace_advice, quote, quote_path, spec::ClusterSpec};
 use recover::{
     DiscoveredCluster, HeldHosts, HostSetup, MemberDataError, RecoveryPlan, ReplaceError,
@@ -17,53 +17,43 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
-const REPLACE: &str = "lifeboat recover replace";
-
-/// Stands for the cluster's file in commands, if none was named.
-const ANY_FILE: &str = "CLUSTER.yaml";
-
-/// Writes commands with the flags that this one was given.
-#[derive(Clone, Debug, Default)]
+/// Suggests commands for the cluster of this one.
+#[derive(Clone, Debug)]
 pub(super) struct NextCommands {
-    file: Option<String>,
+    selection: Selection,
     discovered: Arc<OnceLock<DiscoveredCluster>>,
-    /// The flag ` --state-dir DIR`, if it was given.
-    state_dir: String,
+}
+
+impl Default for NextCommands {
+    fn default() -> Self {
+        Self { selection: selection(), discovered: Arc::default() }
+    }
 }
 
 impl NextCommands {
-    /// For commands that name the cluster's file.
+    /// For commands that may discover the cluster.
     pub(super) fn for_cluster(cluster: &ClusterArgs) -> Self {
-        let file = cluster.spec.as_ref().map(|file| quote(&file.to_string_lossy()));
-        Self { file, discovered: cluster.discovered.clone(), ..Self::for_store(&cluster.runs) }
+        Self { discovered: cluster.discovered.clone(), ..Self::default() }
     }
 
-    /// For commands that do not.
-    pub(super) fn for_store(runs: &RunsArgs) -> Self {
-        let dir = runs.state_dir.as_ref();
-        let flag = dir.map(|dir| format!(" --state-dir {}", quote(&dir.to_string_lossy())));
-        Self { state_dir: flag.unwrap_or_default(), ..Self::default() }
-    }
-
-    fn spec_file(&self) -> &str {
-        self.file.as_deref().unwrap_or(ANY_FILE)
+    fn has_file(&self) -> bool {
+        self.selection.get(Selection::CLUSTER_FILE).is_some()
     }
 
     pub(super) fn rollback(&self, run: &str) -> String {
-        let user = repeat_flags::<ConnectionArgs>(|flag| ["user", "password-file"].contains(&flag));
-        format!("lifeboat recover rollback {run}{}{user}", self.state_dir)
+        self.selection.render(&Verb::Rollback.with([run]))
     }
 
     pub(super) fn commit(&self, run: &str) -> String {
-        format!("lifeboat recover commit {run}{}", self.state_dir)
+        self.selection.render(&Verb::Commit.with([run]))
     }
 
     pub(super) fn status(&self, run: &str) -> String {
-        format!("lifeboat recover status {run}{}", self.state_dir)
+        self.selection.render(&Verb::Progress.with([run]))
     }
 
     pub(super) fn adopt(&self, run: &str) -> String {
-        format!("lifeboat recover adopt {} {run}{}", self.spec_file(), self.state_dir)
+        self.selection.render(&Verb::Adopt.with([run]))
     }
 
     pub(super) fn replace(&self, member: &str) -> String {
@@ -79,24 +69,18 @@ impl NextCommands {
                 ),
             };
         }
-        let operands = self.file.as_ref().map(|file| format!(" {file} {}", quote(member)));
-        format!("{REPLACE}{}{}", operands.unwrap_or_default(), self.state_dir)
+        self.selection.render(&Verb::Replace.with(self.has_file().then_some(member)))
     }
 
     pub(super) fn run(&self) -> String {
-        if let Some(found) = self.discovered.get() {
-            return format!(
-                "lifeboat recover run --cluster {}{}",
-                found.spec.cluster, self.state_dir
-            );
-        }
-        format!("lifeboat recover run {}{}", self.spec_file(), self.state_dir)
+        let cluster = self.discovered.get().map(|found| ["--cluster", &found.spec.cluster]);
+        self.selection.render(&Verb::Recover.with(cluster.into_iter().flatten()))
     }
 
     fn suggest_doctor(&self, is_full: bool) -> String {
-        let (file, place) = match self.discovered.get() {
-            Some(_) => (String::new(), " on an etcd host"),
-            None => (format!(" {}", self.spec_file()), ""),
+        let (file, place) = match self.selection.get(Selection::CLUSTER_FILE) {
+            Some(file) => (format!(" {file}"), ""),
+            None => (String::new(), " on an etcd host"),
         };
         match is_full {
             true => {
@@ -142,9 +126,7 @@ impl NextCommands {
                  file, run `{}` and start again",
                 self.rollback(&changed.run)
             ),
-            RunError::Elsewhere { run, how: RunElsewhere::TakenOver { .. } }
-                if self.file.is_some() =>
-            {
+            RunError::Elsewhere { run, how: RunElsewhere::TakenOver { .. } } if self.has_file() => {
                 format!(
                     "nothing was changed; finish the run on that machine, or adopt it again on \
                      this one: {}",
@@ -158,15 +140,12 @@ impl NextCommands {
     fn suggest_instead_of_replacing(&self, error: &ReplaceError) -> Option<String> {
         let usual = help(error);
         Some(match error {
-            ReplaceError::Denied { .. } if self.file.is_none() => {
+            ReplaceError::Denied { .. } if !self.has_file() => {
                 "pass --user NAME, for an etcd user with the root role".to_owned()
             }
-            ReplaceError::NoPeers | ReplaceError::NoQuorum { .. } if self.file.is_none() => {
-                format!(
-                    "recover the cluster first: {}\nhelp: if it serves at another address, pass \
-                 --endpoints URL",
-                    self.run()
-                )
+            ReplaceError::NoPeers | ReplaceError::NoQuorum { .. } if !self.has_file() => {
+                self.suggest_doctor(false)
+                    + "\nhelp: if the cluster serves at another address, pass --endpoints URL"
             }
             ReplaceError::OtherOutlier { outliers, .. } => {
                 let commands: Vec<_> = outliers.iter().map(|name| self.replace(name)).collect();
@@ -219,8 +198,11 @@ impl NextCommands {
             None if self.discovered.get().is_some() => format!(
                 "resume it or roll it back as the user and on the machine that started it; if that \
                  machine is unavailable, copy /var/lib/lifeboat/recover/{run}/*/cluster.yaml from a \
-                 host, and run `lifeboat recover adopt cluster.yaml {run}{}`",
-                self.state_dir
+                 host, and run `{}`",
+                self.selection
+                    .clone()
+                    .with(Selection::CLUSTER_FILE, ["cluster.yaml"])
+                    .render(&Verb::Adopt.with([run]))
             ),
             None => format!(
                 "on the machine where it was started, resume it with the same command or roll \
@@ -264,17 +246,19 @@ pub(super) fn write_replace_command(
     discover.extend(ssh.config.iter().map(|file| format!(" --ssh-config {}", quote_path(file))));
     discover.extend(ssh.port.map(|port| format!(" --ssh-option Port={port}")));
     discover.extend(ssh.options.iter().map(|option| format!(" --ssh-option {}", quote(option))));
-    let flags = repeat_flags::<RunsArgs>(|_| true) + &repeat_flags::<ProgramArgs>(|_| true);
+    let agent = repeat_flags::<ProgramArgs>(|_| true);
+    let on_its_host = Verb::Replace.with(["--cluster", cluster]);
     let commands = members.iter().map(|member| {
         match spec.resolve_hosts().iter().find(|host| host.label == *member) {
-            Some(host) if host.is_local() => {
-                return format!("{REPLACE} --cluster {cluster}{flags}");
+            Some(host) if host.is_local() => selection().render(&on_its_host) + &agent,
+            None => format!("{} # on {}", Selection::default().render(&on_its_host), quote(member)),
+            Some(_) => {
+                let selection = selection().with(Selection::CLUSTER_FILE, [&file]);
+                selection.render(&Verb::Replace.with([member]))
+                    + &std::mem::take(&mut discover)
+                    + &agent
             }
-            None => return format!("{REPLACE} --cluster {cluster} # on {}", quote(member)),
-            Some(_) => {}
         }
-        let (name, discover) = (quote(member), std::mem::take(&mut discover));
-        format!("{REPLACE} {file} {name}{discover}{flags}")
     });
     let is_new = |member: &&str| setups.get(*member).is_some_and(HostSetup::lacks_files);
     let first = if members.iter().any(is_new) {
@@ -291,8 +275,8 @@ mod tests {
     use hosts::facts::RunClaim;
 
     fn next() -> NextCommands {
-        let state_dir = " --state-dir /s".to_owned();
-        NextCommands { discovered: Arc::default(), file: Some("my.yaml".to_owned()), state_dir }
+        let selection = Selection::default().with(Selection::CLUSTER_FILE, ["my.yaml"]);
+        NextCommands { discovered: Arc::default(), selection: selection.with("state-dir", ["/s"]) }
     }
 
     #[test]

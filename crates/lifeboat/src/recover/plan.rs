@@ -4,7 +4,6 @@ use super::{
     args::{ClusterArgs, PatienceArgs, ProgramArgs, make_file_optional},
     backup::BackupArgs,
     discover::DiscoverArgs,
-    next_commands::NextCommands,
     platform::{parse_platform, print_selected},
     proposal::{Proposal, Purpose},
     review::Layout,
@@ -13,9 +12,9 @@ use super::{
 };
 use crate::{
     context::CommandContext,
-    inspect::command_line::repeat_flags,
     interrupt::Interrupt,
     report::{Exit, Failure},
+    selection::{repeat_flags, selection},
 };
 use hosts::platform::Platform;
 use recover::{RecoveryPlan, Review};
@@ -125,7 +124,9 @@ pub(super) fn print_with_next(
             repeat_flags::<RunArgs>(|flag| flag == "allow-healthy"),
             if plan.kubernetes.suspends_jobs { " --suspend-jobs" } else { "" }.to_owned(),
         ];
-        info_line!("next: {}{}", NextCommands::for_cluster(cluster).run(), flags.concat());
+        let run = advice::Verb::Recover.alone().and_quoted(flags.concat().trim_start());
+        // These flags have the repository as it was given, which may be with --backup.
+        info_line!("next: {}", selection().with("repo", None::<&str>).render(&run));
     }
     Ok(())
 }

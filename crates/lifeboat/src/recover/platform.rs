@@ -3,9 +3,9 @@
 use super::{backup::BackupArgs, discover::DiscoverArgs};
 use crate::{
     context::CommandContext,
-    inspect::command_line::repeat_flags,
     output::{self, Format},
     report::{Exit, Failure},
+    selection::repeat_flags,
 };
 use hosts::{
     discover::{DiscoverySources, Finding},

@@ -146,17 +146,18 @@ fn print_remarks(review: &Review) {
 }
 
 fn advise_on_use(plan: &RecoveryPlan, in_use: &ClusterInUse, next: &NextCommands) -> String {
+    let at = plan.backup.to_fixed_point().map(|point| format!(" --at {point}")).unwrap_or_default();
     match in_use {
-        ClusterInUse::Serving(cluster) => {
+        ClusterInUse::Serving(cluster) | ClusterInUse::NeedsReplacement(cluster) => {
             let cure = next.suggest_cure(cluster).map(|cure| format!("{cure}\nhelp: "));
             cure.unwrap_or_default()
                 + "to discard all writes since the backup, pass --allow-healthy"
+                + if cluster.lost.is_empty() || plan.requested_point().is_some() { "" } else { &at }
         }
         // By the next attempt, `latest` may be a backup of another cluster.
         ClusterInUse::Doubtful { .. } => format!(
             "this may be the backup's cluster, reinitialised, or a different cluster that is in \
-             use; to replace it with the backup, pass --allow-healthy{}",
-            plan.backup.to_fixed_point().map(|point| format!(" --at {point}")).unwrap_or_default()
+             use; to replace it with the backup, pass --allow-healthy{at}"
         ),
         ClusterInUse::Unresponsive { .. } => format!(
             "it may be serving clients; to replace it, stop it first{}",

@@ -8,8 +8,8 @@ use super::{
 };
 use crate::{
     context::{CommandContext, block_on},
-    inspect::command_line::repeat_flags,
     report::{Exit, Failure, help},
+    selection::repeat_flags,
 };
 use hosts::{
     quote,

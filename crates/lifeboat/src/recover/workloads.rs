@@ -1,7 +1,7 @@
 //! What `recover` prints about the clients of the restored data.
 
 use super::backup::BackupArgs;
-use crate::{context::block_on, inspect::command_line::repeat_flags, interrupt::Interrupt, output};
+use crate::{context::block_on, interrupt::Interrupt, output, selection::repeat_flags};
 use hosts::quote;
 use jiff::Timestamp;
 use recover::{BuiltData, RecoveryRun, list_manual_steps};

@@ -4,12 +4,14 @@ use crate::{
     context::{CommandContext, block_on},
     inspect::{
         args::SelectionArgs,
-        command_line::{quote_bytes, repeat_flags},
         past::{OccurrenceJson, PastArgs, report_coverage},
     },
     output::{self, Format, escape_to_one_line},
     report::{Exit, Failure},
+    selection::repeat_flags,
+    selection::suggest,
 };
+use advice::quote_bytes;
 use inspect::{ChangeId, Changeset, Follow, InspectError, Selection, Timeline};
 use jiff::{SignedDuration, Timestamp};
 use serde_json::json;
@@ -64,7 +66,7 @@ impl UndoArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
         let mut selection = self.selection.to_selection();
         let id = self.id.as_ref().and_then(|id| id.to_str()?.parse::<ChangeId>().ok());
-        let help = "`lifeboat undo` lists the changes with their IDs";
+        let help = suggest("`lifeboat undo` lists the changes with their IDs");
         match &self.id {
             // A script with an unset variable must not succeed by listing.
             _ if id.is_none() && (self.yes || self.dry_run) => {

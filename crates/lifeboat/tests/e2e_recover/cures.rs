@@ -1,4 +1,4 @@
-//! Runs the cures of `lifeboat doctor` as it prints them, on the host where it prints them.
+//! Runs the cures of `lifeboat doctor` as it prints them, on hosts that cannot log in to each other.
 //! The faults are in [`table`], and their shell functions in `cures/faults.sh`.
 
 mod table;
@@ -12,17 +12,19 @@ struct Case {
     etcd: Etcd,
     members: u8,
     security: Security,
-    /// Creates the fault.
+    /// Creates the fault. A key `late` that it writes must survive.
     fault: &'static str,
     /// Doctor's arguments.
     arguments: &'static str,
     /// For a step without a command: words of its text, and a script that does what it says.
     by_hand: &'static [(&'static str, &'static str)],
-    /// Words of the steps that are alternatives to the chosen cure.
-    skipped: &'static [&'static str],
+    /// Words of the condition that holds, if the cure is an alternative.
+    only_if: Option<&'static str>,
     /// How many hosts are gone for good. These are the first ones.
     lost_hosts: usize,
 }
+
+const BACK_UP: &str = "lifeboat backup --repo /earlier --cluster c --endpoints 127.0.0.1:2379";
 
 const ONE: Case = Case {
     etcd: Etcd::V3_7,
@@ -31,7 +33,7 @@ const ONE: Case = Case {
     fault: "",
     arguments: "",
     by_hand: &[],
-    skipped: &[],
+    only_if: None,
     lost_hosts: 0,
 };
 const TWO: Case = Case { members: 2, ..ONE };
@@ -46,18 +48,24 @@ impl Case {
             self.prepare(&hosts, host, &cluster);
         }
         let client = cluster.client();
+        let host = hosts.last().unwrap();
         for number in 0..20 {
+            if number == 10 && self.security == Security::Plain {
+                host.ssh(BACK_UP);
+            }
             client.put(&format!("key/{number}"), "value");
         }
         let keys = read_keys(&client, 0);
-        let host = hosts.last().unwrap();
         run_script(host, self.fault).ok();
         hosts[..self.lost_hosts].iter().for_each(Host::cut_power);
+        if self.security == Security::Plain {
+            follow_status(host);
+        }
 
         let doctor = |flags: &str| {
             host.try_ssh(&format!("lifeboat doctor {} {flags} -w json", self.arguments))
         };
-        let (mut by_hand, mut skipped) = (self.by_hand.to_vec(), self.skipped.to_vec());
+        let mut by_hand = self.by_hand.to_vec();
         // etcd may need a moment to fail.
         let diagnose = || {
             let report: Value = serde_json::from_str(&doctor("").stdout).ok()?;
@@ -69,17 +77,16 @@ impl Case {
         };
         let finding = until("the finding", diagnose, || doctor("").to_string());
         eprintln!("{finding:#}");
-        for step in finding["cure"].as_array().unwrap() {
+        let steps = select_steps(&finding, self.only_if);
+        assert!(!steps.is_empty(), "the cure lacks the alternative");
+        for step in steps {
             let has = |words: &str| step["text"].as_str().unwrap().contains(words);
-            if self.skipped.iter().any(|words| has(words)) {
-                skipped.retain(|words| !has(words));
-            } else if let Some(command) = step["command"].as_str() {
-                run_printed(host, command);
-            } else if let Some(at) = by_hand.iter().position(|(words, _)| has(words)) {
+            run_step(&hosts, host, step);
+            if let Some(at) = by_hand.iter().position(|(words, _)| has(words)) {
                 run_script(host, by_hand.remove(at).1).ok();
             }
         }
-        assert_eq!((by_hand, skipped), (vec![], vec![]), "the cure lacks these steps");
+        assert_eq!(by_hand, [], "the cure lacks these steps");
 
         for index in self.lost_hosts..hosts.len() {
             let write = || client.try_etcdctl_at(index, ["put", "probe", "1"]);
@@ -87,19 +94,20 @@ impl Case {
             until("a write", || (write().code == Some(0)).then_some(()), account);
             let found = read_keys(&client, index);
             assert!(keys.iter().all(|key| found.contains(key)), "member {index} lacks keys");
+            let late = client.try_etcdctl_at(index, ["get", "late"]).ok().stdout;
+            assert_eq!(late.contains("late"), self.fault.contains("put late"), "member {index}");
         }
         let report = doctor("--command-timeout 120s").ok().json();
         assert_eq!(report["findings"], json!([]));
         assert_eq!(report["members"].as_array().unwrap().len(), hosts.len() - self.lost_hosts);
     }
 
-    /// Gives the host what an administrator has there: the tools, and SSH access to the others.
+    /// Installs the tools. Only the scripts of the faults use the SSH key.
     fn prepare(&self, hosts: &Hosts, host: &Host, cluster: &EtcdOnHosts) {
         host.install_lifeboat();
         let read = |file| std::fs::read_to_string(file).unwrap();
         host.write_script("/srv/agent", &read(hosts.lifeboat_launcher()));
         host.write("/srv/id", read(hosts.ssh_key()));
-        host.write("/etc/ssh/ssh_config.d/id.conf", "IdentityFile /srv/id\n");
         host.write("/etc/ssh/ssh_known_hosts", read(hosts.known_hosts()));
         host.write("/srv/faults.sh", include_str!("cures/faults.sh"));
         let etcdctl = cluster.etcdctl_on_host();
@@ -120,6 +128,40 @@ impl Case {
                 host.write(&format!("/srv/{file}.pem"), issued);
             }
         }
+    }
+}
+
+/// The backup lacks some keys, so a needless restore fails the row.
+fn follow_status(host: &Host) {
+    host.try_ssh(&format!("timeout 20 {BACK_UP}"));
+    let status = host.try_ssh("lifeboat status --repo /earlier").stdout;
+    if let Some(command) = status.split('`').find(|part| part.starts_with("lifeboat ")) {
+        let confirm = if command.contains(" recover ") { " --yes" } else { "" };
+        let run = host.try_ssh(&format!("{command}{confirm}"));
+        assert_ne!(run.code, Some(2), "{run}");
+    }
+}
+
+fn select_steps<'f>(finding: &'f Value, only_if: Option<&str>) -> Vec<&'f Value> {
+    let is_chosen = |step: &&Value| match (step["only_if"].as_str(), only_if) {
+        (Some(condition), Some(words)) => condition.contains(words),
+        (condition, words) => condition == words,
+    };
+    finding["cure"].as_array().unwrap().iter().filter(is_chosen).collect()
+}
+
+/// Runs a step's command on its host. Where that is doctor, its own steps on that host follow.
+fn run_step(hosts: &Hosts, here: &Host, step: &Value) {
+    let number = step["host"].as_str().map(|name| name[1..].parse::<usize>().unwrap());
+    let host = number.map_or(here, |number| &hosts[number - 1]);
+    match step["command"].as_str() {
+        Some("lifeboat doctor") => {
+            let report = host.try_ssh("lifeboat doctor -w json").json();
+            let steps = select_steps(&report["findings"][0], None).into_iter();
+            steps.filter(|it| it["host"].is_null()).for_each(|it| run_step(hosts, host, it));
+        }
+        Some(command) => run_printed(host, command),
+        None => {}
     }
 }
 

@@ -100,7 +100,7 @@ impl AgentAnswer {
         let (ours, theirs) = (self.revision, other.contents.revision.unwrap_or_default());
         let name = &other.name;
         format!(
-            "it was reinitialised with an empty data directory: it is at revision {ours}, while {name} is at {theirs}"
+            "it was reinitialised with an empty data directory or an older disk: it is at revision {ours}, while {name} is at {theirs}"
         )
     }
 

@@ -44,7 +44,8 @@ impl Explain for FindRunError {
             Self::Journal(error) => error.advice(),
             Self::SeveralClusters { .. } => advise!("specify the cluster name or the run ID"),
             Self::Unknown { .. } => advise!(
-                "list the runs on the hosts: `lifeboat recover adopt CLUSTER.yaml`",
+                "use sudo if the run did",
+            "list the runs on the hosts: `lifeboat recover adopt`",
                 "use the state directory that the run was started with" => StateDir,
             ),
         }

@@ -68,6 +68,13 @@ fn apply(word: &str, request: &mut PlanRequest, facts: &mut PlanFacts) {
     let risks = facts.start_risks.entry("m1".to_owned()).or_default();
     match word {
         "allow" => request.allows_healthy = true,
+        "at" => {
+            let at = crate::RequestedPoint {
+                text: "revision:100".into(),
+                resolved: "revision:100".into(),
+            };
+            request.source = Some(RecoveryRequest { at: Some(at), ..RecoveryRequest::default() });
+        }
         "files" => request.goal = Goal::Files,
         "from-member" => {
             request.goal = Goal::MemberData(WantedMember::MostRecent, RescueSource::default());
@@ -119,6 +126,9 @@ fn planner_refuses_exactly_the_unsafe_runs() {
         ("up up up allow", ""),
         ("up up up files new-hosts no-program", ""),
         ("lost up up", "m1 is not serving"),
+        ("lost up up allow", "m1 is not serving"),
+        ("foreign up up allow", "m1 belongs to a different cluster"),
+        ("foreign up up allow at", ""),
         ("lost denies lost", "m2 denied access"),
         ("silent lost lost", "cannot be queried"),
         ("up up up full", "the cluster is healthy"),
@@ -196,7 +206,7 @@ fn typical_plans_fit_a_screen() {
         assert!(text.lines().count() <= 15, "{text}");
         write!(all, "# {words}\n{text}").unwrap();
     }
-    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/plans.txt");
+    let file = "fixtures/plans.txt";
     if std::env::var_os("UPDATE_DOCS").is_some() {
         std::fs::write(file, &all).unwrap();
     }

@@ -218,7 +218,7 @@ impl Explain for RunError {
             ),
             Self::Elsewhere { how: RunElsewhere::TakenOver { .. }, run } => advise!(
                 "nothing was changed; finish the run on that machine, or adopt it again on this \
-                 one: `lifeboat recover adopt CLUSTER.yaml {}`"
+                 one: `lifeboat recover adopt {}`"
             )
             .about(run),
             Self::Stale { run, .. } => advise!(

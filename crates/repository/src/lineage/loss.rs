@@ -116,7 +116,7 @@ impl LossKind {
     pub(super) fn describe(self) -> &'static str {
         match self {
             Self::Reset => "was emptied or replaced",
-            Self::RolledBack => "went back to older data",
+            Self::RolledBack => "went back to older data or was emptied",
             Self::Deleted => "lost most keys",
             Self::Unknown => "may have been emptied or replaced",
         }
@@ -189,26 +189,29 @@ impl Loss {
         self.history.and_then(|end| end.until).unwrap_or(self.before.time)
     }
 
-    /// The commands that restore the data, or confirm the loss with the backup `confirmed`. The loss
+    /// The kept point, and the commands that examine the loss or confirm it with
+    /// the backup `confirmed`. The loss
     /// must come from a catalog, so that its point includes history.
     pub fn advice(&self, confirmed: BackupId) -> Advice {
-        let (point, confirm) = (self.name_last_good_point(), "lifeboat prune --first-after-reset");
-        let recover = "lifeboat recover run --allow-healthy";
         // A capture can report a deletion that no backup shows yet.
         let (first, confirmed) = match confirmed == self.before.backup {
             true => ("take a backup and ", "latest".to_owned()),
             false => ("", shorten(confirmed)),
         };
-        advise!("{}").about(match self.kind {
-            LossKind::Reset | LossKind::RolledBack | LossKind::Unknown => format!(
-                "`{recover} --at {point}` restores the last point before that; if the change was \
-                 intended, confirm it: `{confirm} {confirmed}`"
+        // Only one member may have lost its data, which the repository does not show.
+        let advice = match self.kind {
+            LossKind::Reset | LossKind::RolledBack | LossKind::Unknown => advise!(
+                "the last point before that is kept (`--at {}`); on one of the cluster's hosts, \
+                 `lifeboat doctor` prints the cure; if the change was intended, {}confirm it: \
+                 `lifeboat prune --first-after-reset {}`"
             ),
-            LossKind::Deleted => format!(
-                "pass `--at {point}` to `lifeboat undelete` or to a \
-                 restore; if the change was intended, {first}confirm it: `{confirm} {confirmed}`"
+            LossKind::Deleted => advise!(
+                "the last point before that is kept (`--at {}`); `lifeboat inspect deleted` prints \
+                 the command that restores the keys; if the change was intended, {}confirm it: \
+                 `lifeboat prune --first-after-reset {}`"
             ),
-        })
+        };
+        advice.about(self.name_last_good_point()).about(first).about(confirmed)
     }
 
     pub(super) fn is_open(&self) -> bool {

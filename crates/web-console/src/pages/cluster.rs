@@ -71,7 +71,7 @@ pub(super) async fn show(scope: &Scope) -> Result<Page, PageError> {
     let heading = render_heading(scope, &data);
     let findings = html! {
         (render_stalled(refresh.as_ref()))
-        @for finding in &data.status.attention { (render_finding(&scope.console, finding)) }
+        @for finding in &data.status.attention { (render_finding(scope, finding)) }
         @for note in &data.status.notes { p.muted.small { (ui::sentence(note)) } }
     };
     let Some(all) = find_period(&data) else {

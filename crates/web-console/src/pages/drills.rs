@@ -97,7 +97,7 @@ fn render_empty(scope: &Scope, is_filtered: bool) -> Markup {
             "A drill restores a backup, starts a real etcd on it, and measures the recovery time. "
             "It does not touch the cluster."
         }
-        (ui::command(&scope.command(["drill"])))
+        (ui::command(&scope.selection().render(&advice::Verb::Drill.alone())))
         @if scope.repository().identities.is_empty() {
             p { "If the backups are encrypted, add " code { "--identity FILE" } "." }
         }

@@ -152,7 +152,7 @@ fn render_row(console: &Console, status: &ClusterStatus) -> Markup {
                 @for finding in &status.attention {
                     div.clamp title=(finding.message) { (ui::sentence(&finding.message)) }
                     // Without a cluster, there is no other page that has the advice.
-                    @if status.cluster.is_none() { div.muted { (render_help(console, finding)) } }
+                    @if status.cluster.is_none() { div.muted { (render_help(console, &finding.help)) } }
                 }
                 @if status.attention.is_empty() { (age(None)) }
             }
@@ -160,13 +160,14 @@ fn render_row(console: &Console, status: &ClusterStatus) -> Markup {
     }
 }
 
-fn render_help(console: &Console, finding: &Finding) -> Markup {
-    ui::sentence(&(console.options.word_advice)(&finding.help))
+fn render_help(console: &Console, help: &advice::Advice) -> Markup {
+    ui::sentence(&(console.options.word_advice)(help))
 }
 
-pub(super) fn render_finding(console: &Console, finding: &Finding) -> Markup {
+pub(super) fn render_finding(scope: &crate::scope::Scope, finding: &Finding) -> Markup {
     let tone = if finding.severity == Severity::Problem { Tone::Bad } else { Tone::Warning };
-    ui::notice(tone, ui::sentence(&finding.message), render_help(console, finding))
+    let help = render_help(&scope.console, &finding.help.selecting(&scope.selection()));
+    ui::notice(tone, ui::sentence(&finding.message), help)
 }
 
 pub(super) fn describe_verdict(status: &ClusterStatus) -> (Tone, &'static str) {

@@ -69,7 +69,7 @@ async fn make_backup(
     pulse: Arc<RunPulse>,
 ) -> Result<(), Failure> {
     let names: Vec<_> = job.targets.iter().map(|target| target.name.clone()).collect();
-    let show = Show::new(names.clone()).watcher();
+    let show = Show::new(job.cluster.as_str(), names.clone()).watcher();
     // What is there is told at once: other stores may be waited for much longer.
     let printed: Arc<Mutex<Result<(), Failure>>> = Arc::new(Mutex::new(Ok(())));
     let (told, is_simple) = (Arc::clone(&printed), context.format == Format::Simple);

@@ -4,6 +4,7 @@ use crate::{
     context::CommandContext,
     output::{self, Format},
     report::Failure,
+    selection::suggest,
 };
 use history::{ProofOutcome, ProofReport};
 use repository::ClusterName;
@@ -40,9 +41,11 @@ pub(crate) fn print_history(
         })?;
     }
     report.find_damage().map_or(Ok(()), |(revisions, _)| {
-        let help = "a running capture creates a new base backup within a minute; otherwise, run \
+        let help = suggest(
+            "a running capture creates a new base backup within a minute; otherwise, run \
             `lifeboat backup`. `lifeboat history fill DIR` recovers missing revisions from a \
-            member's WAL";
+            member's WAL",
+        );
         Err(Failure::damaged(format!("the history of {cluster} is damaged in {revisions}"), help))
     })
 }

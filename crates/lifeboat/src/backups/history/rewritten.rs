@@ -4,6 +4,7 @@ use crate::{
     backups::show::plural,
     output::{self, Format, humanize_bytes},
     report::Failure,
+    selection::suggest,
 };
 use repository::{
     ClusterName,
@@ -88,6 +89,8 @@ fn fail_for_damage(
     messages.for_each(|message| stderr_line!("warning: {message}"));
     Err(Failure::damaged(
         last,
-        "restore the segment from a copy, or delete it; `lifeboat verify --all` reports what is lost",
+        suggest(
+            "restore the segment from a copy, or delete it; `lifeboat verify --all` reports what is lost",
+        ),
     ))
 }

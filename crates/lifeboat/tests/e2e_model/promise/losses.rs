@@ -75,12 +75,9 @@ fn run(site: &mut Site, mishap: Mishap, has_daemon: bool) -> Outcome {
 
     let (host, good) = (&site.hosts[0], &site.states[good]);
     let status = run_lifeboat(host, "status");
-    let printed = if mishap == Mishap::MassDeletion {
-        status.stdout.split_once("pass `").map(|(_, at)| format!(" run --allow-healthy {at}"))
-    } else {
-        assert_eq!(status.code, Some(1), "{status}");
-        status.stdout.split_once("`lifeboat recover").map(|(_, rest)| rest.to_owned())
-    };
+    assert!(mishap == Mishap::MassDeletion || status.code == Some(1), "{status}");
+    let printed =
+        status.stdout.split_once("is kept (`").map(|(_, at)| format!(" run --allow-healthy {at}"));
     let printed = printed.unwrap_or_else(|| panic!("{status}"));
     if !has_daemon {
         site.members().iter().for_each(|host| _ = host.ssh(RESTART));

@@ -8,7 +8,7 @@ address=$(ip -4 -o address show eth0 | awk '{ sub("/.*", "", $4); print $4; exit
 
 address_of() { echo "${address%.*}.1$1"; }
 # on N SCRIPT: runs the script on host N.
-on() { ssh -n "$(address_of "$1")" "set -e; . /srv/faults.sh; $2"; }
+on() { ssh -n -i /srv/id "$(address_of "$1")" "set -e; . /srv/faults.sh; $2"; }
 # on_all SCRIPT: runs it on the hosts before this one, then here.
 on_all() { for n in $(seq "${name#m}"); do on "$n" "$1"; done; }
 

@@ -50,6 +50,7 @@ fn every_cause_has_a_tested_cure_or_a_reason() {
 
 const TLS: Case = Case { security: Security::Tls, ..ONE };
 const REPLACE_CERTIFICATE: &[(&str, &str)] = &[("replace /etc/etcd/pki", "use_certificate good")];
+const GONE: Option<&str> = Some("gone for good");
 const RESET_UNIT: &str = "set_unit";
 
 cures! {
@@ -57,14 +58,51 @@ cures! {
         Case { fault: "move_away; start", ..ONE };
     sample one_of_two_hosts_is_gone: NoQuorum => Case {
         lost_hosts: 1,
+        only_if: GONE,
         ..TWO
     };
     sample members_restored_apart: OtherCluster => Case {
         fault: "on_all 'etcdctl snapshot save /srv/s.db'; on_all restore_with_defaults; on_all 'start; serves'",
-        by_hand: &[("stop etcd on the host of m1", "on 1 stop"), ("stop etcd on the host of m2", "on 2 stop")],
+        only_if: Some("has the correct data"),
+        ..THREE
+    };
+    sample one_of_three_hosts_is_gone: MemberDown => Case { lost_hosts: 1, only_if: GONE, ..THREE };
+    sample member_was_restored_alone: OtherCluster => Case {
+        fault: "wipe; lifeboat restore --repo /earlier --at revision:11 --bump-revision 0 --data-dir $data \\
+                  --name m3 --initial-cluster m3=http://$address:2380 --initial-cluster-token other
+                chown -R etcd: $data; start; serves; at 1 put late 1",
         ..THREE
     };
 
+    all two_of_three_hosts_are_gone: NoQuorum => Case { lost_hosts: 2, only_if: GONE, ..THREE };
+    all two_of_three_members_are_stopped: NoQuorum => Case { fault: "on 1 stop; on 2 stop", ..THREE };
+    all all_members_started_empty: DataLost => Case {
+        fault: "lifeboat backup --repo /repo --cluster c --endpoints 127.0.0.1:2379; on_all wipe
+                set_variable INITIAL_CLUSTER_TOKEN other; on 2 'set_variable INITIAL_CLUSTER_TOKEN other'
+                on 1 'set_variable INITIAL_CLUSTER m1=http://$address:2380'; on_all start; on_all serves",
+        arguments: "--repo /repo --cluster c",
+        ..THREE
+    };
+    all only_a_stopped_member_has_the_data: DataLost => Case {
+        fault: "lifeboat backup --repo /repo --cluster c --endpoints 127.0.0.1:2379; at 3 put late 1
+                stop; on 1 wipe; on 2 wipe; on 1 start; on 2 'start; serves'",
+        arguments: "--repo /repo --cluster c",
+        ..THREE
+    };
+    all host_is_gone_and_all_advertise_any_address: MemberDown => Case {
+        fault: "on_all 'set_variable ADVERTISE_CLIENT_URLS http://0.0.0.0:2379; restart; serves'",
+        lost_hosts: 1,
+        only_if: GONE,
+        ..THREE
+    };
+    all database_is_damaged_after_the_last_backup: DataDamaged => Case {
+        fault: "etcdctl snapshot save /srv/s.db; restore_with_defaults; start; serves
+                at 1 member update $(id_of 1) --peer-urls http://$address:2380
+                lifeboat backup --repo /repo --cluster c --endpoints 127.0.0.1:2379; at 1 put late 1
+                stop; head -c 8192 /dev/urandom >$data/member/snap/db; start",
+        arguments: "--repo /repo --cluster c",
+        ..ONE
+    };
     all disk_is_full: DiskFull =>
         Case { fault: "stop; cat /dev/zero >$data/member/wal/0-0.wal.broken || true", ..ONE };
     all disk_is_nearly_full: DiskNearlyFull => Case {
@@ -157,12 +195,14 @@ cures! {
     };
     all binary_is_older_than_the_data: DataTooNew => Case {
         fault: "retry sh -c 'journalctl -u etcd | grep -q \"updated storage version\"'; stop; install_etcd 3.6; start",
+        only_if: Some("you must run 3.6"),
         ..ONE
     };
     all upgrade_fails_on_a_v2_read: V2Data => Case {
         etcd: Etcd::V3_5,
         fault: "set_variable ENABLE_V2 true; restart; serves; curl -fsS 127.0.0.1:2379/v2/keys/?quorum=true
                 stop; unset_variable ENABLE_V2; install_etcd 3.6; start",
+        only_if: Some("you must run 3.6"),
         ..ONE
     };
     all v2_read_blocks_the_upgrade: UpgradeBlocked => Case {
@@ -194,8 +234,7 @@ cures! {
     all majority_started_empty: OtherCluster => Case {
         fault: "for n in 1 2; do on $n 'wipe; set_variable INITIAL_CLUSTER_TOKEN other'; done
                 for n in 1 2; do on $n start; done; at 1 get a",
-        by_hand: &[("stop etcd on the host of m1", "on 1 stop"), ("stop etcd on the host of m2", "on 2 stop")],
-        skipped: &["to keep the others' data"],
+        only_if: Some("has the correct data"),
         ..THREE
     };
     all member_was_emptied: MemberEmptied => Case { fault: "wipe; start", ..THREE };
@@ -203,6 +242,7 @@ cures! {
         Case { fault: "set_quota 4000000; put_large 50; wipe", ..THREE };
     all member_was_emptied_next_to_an_unused_learner: MemberEmptied => Case {
         fault: "at 1 member add m4 --learner --peer-urls http://$(address_of 4):2380; wipe",
+        only_if: Some("is lost too"),
         ..THREE
     };
     all member_has_an_old_disk: MemberBehind => Case {
@@ -242,10 +282,12 @@ cures! {
     };
     all added_member_never_started: MemberNeverStarted => Case {
         fault: "at 1 member add m4 --peer-urls http://$(address_of 4):2380",
+        only_if: Some("added by mistake"),
         ..THREE
     };
     all added_member_broke_the_quorum: MemberNeverStarted => Case {
         fault: "at 1 member add m2 --peer-urls http://$(address_of 2):2380",
+        only_if: Some("cannot start"),
         ..ONE
     };
     all stopped_member_is_started: MemberDown =>
@@ -272,7 +314,7 @@ cures! {
     all unit_and_pod_start_one_member: DataLocked => Case {
         fault: "write_manifest with-volume",
         // The kubelet then starts the pod.
-        by_hand: &[("or, to keep the unit", "run_pod with-volume")],
+        by_hand: &[("to keep the pod", "run_pod with-volume")],
         ..ONE
     };
     all restore_left_the_default_peer_url: MembersDisagree => Case {

@@ -1,9 +1,6 @@
 //! The changes that `lifeboat undo` lists, each with its fields and its command.
 
-use super::{
-    accidents::LIMIT, commands::object_command, names::link_to_object, open::inspector,
-    past::render_time,
-};
+use super::{accidents::LIMIT, names::link_to_object, open::inspector, past::render_time};
 use crate::{
     cache::{Cached, Progress},
     pages::window::Window,
@@ -105,7 +102,7 @@ impl Found {
                 " · " strong { (ui::text(author.as_bytes())) } " · " (title)
                 @for mark in change.marks() { " " (ui::badge(Tone::Neutral, mark)) }
             }
-            (ui::command(&object_command(scope, &format!("undo {}", change.id))))
+            (ui::command(&scope.selection().render(&advice::Verb::Undo.with([change.id.to_string()]))))
             p.muted.small { "Reverts only this change, after you confirm the plan." }
             @for (object, verb, edit) in &shown {
                 @let name = ui::text(format!("{}/{}", object.resource, object.name).as_bytes());

@@ -2,30 +2,15 @@
 
 use super::search::State;
 use crate::{scope::Scope, ui};
+use advice::{Suggestion, Verb};
 use history::RestorePoint;
 use inspect::{InspectError, ObjectName, View};
 use maud::{Markup, html};
 use source::RepositoryPoint;
 
-/// Appends the console's encryption configuration to the words of a command.
-fn with_keyring<'a>(scope: &'a Scope, words: &[&'a [u8]]) -> Vec<&'a [u8]> {
-    let path = scope.console.options.keyring.iter().map(|(_, path)| path.as_os_str());
-    let flag = path.flat_map(|path| [b"--encryption-config", path.as_encoded_bytes()]);
-    words.iter().copied().chain(flag).collect()
-}
-
 /// Completes the arguments of an accident, which are quoted already.
 pub(super) fn undelete_command(scope: &Scope, arguments: &str) -> String {
-    object_command(scope, &format!("undelete {arguments}"))
-}
-
-/// Completes a command that reads objects. Its words are quoted already.
-pub(super) fn object_command(scope: &Scope, command: &str) -> String {
-    let prefix = scope.console.options.etcd_prefix.iter();
-    let words: Vec<_> =
-        prefix.flat_map(|it| ["--etcd-prefix", it.as_str()]).map(str::as_bytes).collect();
-    let flags = scope.command(with_keyring(scope, &words));
-    flags.replacen("lifeboat", &format!("lifeboat {command}"), 1)
+    scope.selection().render(&Verb::Undelete.alone().and_quoted(arguments))
 }
 
 pub(super) fn render_restore(scope: &Scope, at: &RestorePoint, point: &RepositoryPoint) -> Markup {
@@ -34,10 +19,10 @@ pub(super) fn render_restore(scope: &Scope, at: &RestorePoint, point: &Repositor
     let identity = if needs_identity { " --identity IDENTITY_FILE" } else { "" };
     let has_members = !point.chosen.backup.manifest.etcd.members.is_empty();
     let target = if has_members { "--all-members" } else { "--data-dir" };
-    let restore = ["restore", target, "restored", "--at", &at].map(str::as_bytes);
-    let recover = ["recover", "run", "CLUSTER.yaml", "--at", &at].map(str::as_bytes);
-    let restore = scope.command(with_keyring(scope, &restore)) + identity;
-    let recover = scope.command_with("--backup-cluster", with_keyring(scope, &recover)) + identity;
+    let render =
+        |command: Suggestion| scope.selection().render(&command.and(["--at", &at])) + identity;
+    let restore = render(Verb::Restore.with([target, "restored"]));
+    let recover = render(Verb::Recover.alone());
     html! {
         div.pad {
             p {
@@ -54,9 +39,7 @@ pub(super) fn render_restore(scope: &Scope, at: &RestorePoint, point: &Repositor
             (ui::command(&restore))
             p {
                 strong { "To the cluster's hosts. " }
-                "Rolls the whole cluster back over SSH, after you confirm the plan. Replace "
-                code { "CLUSTER.yaml" } " with your cluster file; "
-                code { "lifeboat recover plan --discover" } " generates one."
+                "Rolls the whole cluster back, after you confirm the plan. Run it as root on an etcd host."
             }
             (ui::command(&recover))
             @if needs_identity {
@@ -88,14 +71,16 @@ impl Undelete<'_> {
         let (at, exists) = (self.at.to_string(), self.view.keys().get(self.key).is_some());
         let Some(object) = self.object else { return self.render_plain(scope, &at, exists) };
         let target = format!("{}/{}", object.resource, object.name);
-        let mut words = vec!["undelete", &target];
+        let mut words = vec![target.as_str()];
         words.extend(object.namespace.iter().flat_map(|name| ["--namespace", name]));
         let mut flags = vec!["--at", &at];
         flags.extend(exists.then_some("--replace"));
         if self.lacks_key && scope.console.options.keyring.is_none() {
             flags.extend(["--encryption-config", "ENCRYPTION_CONFIG_FILE"]);
         }
-        let command = |flags: &[&str]| ui::command(&self.command(scope, &[&words, flags].concat()));
+        let command = |flags: &[&str]| {
+            ui::command(&self.command(scope, &Verb::Undelete.with(&words).and(flags)))
+        };
         html! {
             // The record of an uninstalled Helm release has no deletion to cancel.
             @if self.state == Some(State::Terminating) && object.release().is_none() {
@@ -137,7 +122,7 @@ impl Undelete<'_> {
         }
         let separator = if self.key.starts_with(b"-") { "-- " } else { "" };
         let key = format!("{separator}{}", hosts::quote_bytes(self.key));
-        let get = self.command(scope, &["inspect", "get", "--at", at]);
+        let get = self.command(scope, &Verb::Get.with(["--at", at]));
         html! {
             @if exists && !self.is_plain {
                 p {
@@ -152,7 +137,7 @@ impl Undelete<'_> {
                 }
                 (ui::command(&inspect::format_put_command(&get, &format!("etcdctl put {key}"))))
             } @else {
-                @let undelete = self.command(scope, &["undelete", "--raw", "--at", at]);
+                @let undelete = self.command(scope, &Verb::Undelete.with(["--raw", "--at", at]));
                 p {
                     "Recreates the key directly in etcd, after you confirm the plan. "
                     "Add " code { "--endpoints" } " and your other connection flags."
@@ -162,7 +147,7 @@ impl Undelete<'_> {
         }
     }
 
-    fn command(&self, scope: &Scope, words: &[&str]) -> String {
+    fn command(&self, scope: &Scope, command: &Suggestion) -> String {
         let prefix = match self.view.catalog() {
             Err(InspectError::SeveralPrefixes(prefixes)) => {
                 let own = prefixes
@@ -172,8 +157,6 @@ impl Undelete<'_> {
             }
             _ => scope.console.options.etcd_prefix.clone(),
         };
-        let prefix = prefix.iter().flat_map(|prefix| ["--etcd-prefix", prefix]);
-        let words: Vec<_> = words.iter().copied().chain(prefix).map(str::as_bytes).collect();
-        scope.command(with_keyring(scope, &words))
+        scope.selection().with("etcd-prefix", prefix).render(command)
     }
 }

@@ -87,10 +87,8 @@ impl Story<'_> {
 
     pub(super) fn read_losses(&self) -> (Run, BTreeMap<usize, LossAdvice>) {
         let (status, mut losses) = (self.lab.run("lifeboat status"), BTreeMap::new());
-        for (start, _) in status.stdout.match_indices(&format!("{RECOVER} --allow-healthy")) {
-            let find = |name| find_commands(&status.stdout[start..], name).next();
-            let Some((recover, confirm)) = find(RECOVER).zip(find(CONFIRM)) else { continue };
-            let at = find_point(&recover).unwrap_or_default();
+        for (at, confirm) in list_losses(&status) {
+            let recover = format!("{RECOVER} --allow-healthy {at}");
             match self.identify("the point of a loss", &at, &status) {
                 Some(line) if self.lines.losses().contains(&line) => {
                     losses.insert(line, LossAdvice { recover, confirm });
@@ -107,7 +105,7 @@ impl Story<'_> {
     /// Once the old host is back, the move looks like a rehearsal, which ends no loss.
     pub(super) fn adopt_reopened_losses(&mut self) {
         let status = self.lab.run("lifeboat status");
-        for at in find_commands(&status.stdout, RECOVER).filter_map(|it| find_point(&it)) {
+        for (at, _) in list_losses(&status) {
             let data = self.lab.export(&at).1;
             for (line, fate) in self.losses_at_move.clone() {
                 if data.as_ref() == Some(self.lines.end_of(line)) {
@@ -232,4 +230,12 @@ impl Story<'_> {
             self.fail("copy skips the newest backup", &backup, &copy);
         }
     }
+}
+
+/// The kept point and the confirmation of each open loss.
+fn list_losses(status: &Run) -> impl Iterator<Item = (String, String)> {
+    let hints = status.stdout.lines().filter(|line| line.contains("`lifeboat doctor"));
+    hints.filter_map(|hint| {
+        find_point(hint.split('`').nth(1)?).zip(find_commands(hint, CONFIRM).next())
+    })
 }

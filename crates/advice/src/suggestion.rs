@@ -1,0 +1,111 @@
+//! A suggested command, without the flags that select its repository, cluster and key.
+
+use crate::quote_bytes;
+
+const BACKUPS: &[&str] = &["config", "repo", "cluster"];
+const KEY: &[&str] = &["identity", "passphrase-file"];
+const KEYRING: &[&str] = &["encryption-config"];
+const ETCD: &[&str] = &["endpoints", "cacert", "cert", "key", "user"];
+const OBJECTS: &[&str] = &["from", "from-data-dir", "etcd-prefix", "encryption-config"];
+const KUBERNETES: &[&str] = &["kubeconfig", "context"];
+const RECOVERY: &[&str] = &["backup", "backup-cluster", "no-backups", "user"];
+const RUNS: &[&str] = &["state-dir"];
+pub(crate) const SSH: &[&str] = &["ssh-user", "ssh-config", "ssh-option"];
+
+macro_rules! verbs {
+    ($($name:ident $words:literal $selectors:expr,)+) => {
+        /// A subcommand whose result depends on what is selected.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub enum Verb {
+            $(#[doc = $words] $name,)+
+        }
+
+        impl Verb {
+            /// Every subcommand.
+            pub const ALL: &[Self] = &[$(Self::$name,)+];
+
+            /// Its words, and the flags of a selection that it takes.
+            pub(crate) fn syntax(self) -> (&'static str, Vec<&'static str>) {
+                match self {
+                    $(Self::$name => ($words, $selectors.concat()),)+
+                }
+            }
+        }
+    };
+}
+
+verbs! {
+    Backup "backup" [BACKUPS, ETCD],
+    Capture "history capture" [BACKUPS, ETCD],
+    Doctor "doctor" [BACKUPS, ETCD],
+    Status "status" [BACKUPS],
+    Show "show" [BACKUPS],
+    Prune "prune" [BACKUPS],
+    Keep "keep" [BACKUPS],
+    Verify "verify" [BACKUPS, KEY],
+    Drill "drill" [BACKUPS, KEY],
+    Rekey "rekey" [BACKUPS, KEY],
+    Fill "history fill" [BACKUPS, KEY],
+    Repair "repair" [BACKUPS, KEY, &["wal-dir", "aside-dir"]],
+    Restore "restore" [BACKUPS, KEY, KEYRING],
+    Get "inspect get" [BACKUPS, KEY, OBJECTS],
+    Versions "inspect versions" [BACKUPS, KEY, OBJECTS],
+    Deleted "inspect deleted" [BACKUPS, KEY, OBJECTS],
+    Undelete "undelete" [BACKUPS, KEY, OBJECTS, KUBERNETES, ETCD],
+    Undo "undo" [BACKUPS, KEY, OBJECTS, KUBERNETES],
+    Recover "recover run" [BACKUPS, KEY, KEYRING, RECOVERY, SSH, RUNS],
+    Plan "recover plan" [BACKUPS, KEY, KEYRING, RECOVERY, SSH, RUNS],
+    Replace "recover replace" [&["config", "cluster", "user"], RUNS],
+    Rollback "recover rollback" [RUNS, &["user"]],
+    Commit "recover commit" [RUNS],
+    Progress "recover status" [RUNS],
+    Adopt "recover adopt" [RUNS],
+}
+
+/// A command to suggest. [`Selection::render`](crate::Selection::render) writes its command line.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Suggestion {
+    /// The subcommand.
+    pub verb: Verb,
+    /// Its own arguments, quoted for the shell.
+    pub(crate) words: Vec<String>,
+}
+
+impl Verb {
+    /// The subcommand without arguments.
+    pub fn alone(self) -> Suggestion {
+        Suggestion { verb: self, words: Vec::new() }
+    }
+
+    /// The subcommand with these arguments.
+    pub fn with<W: AsRef<[u8]>>(self, arguments: impl IntoIterator<Item = W>) -> Suggestion {
+        self.alone().and(arguments)
+    }
+}
+
+impl Suggestion {
+    /// Appends arguments.
+    pub fn and<W: AsRef<[u8]>>(mut self, arguments: impl IntoIterator<Item = W>) -> Self {
+        self.words.extend(arguments.into_iter().map(|word| quote_bytes(word.as_ref())));
+        self
+    }
+
+    /// Appends arguments that are quoted already.
+    pub fn and_quoted(mut self, arguments: &str) -> Self {
+        self.words.extend(arguments.split_terminator(' ').map(str::to_owned));
+        self
+    }
+
+    /// Whether it has the flag with this name.
+    pub fn has_flag(&self, name: &str) -> bool {
+        self.words.iter().any(|word| word.strip_prefix("--") == Some(name))
+    }
+
+    /// Reads a command in the template of an advice.
+    pub(crate) fn parse(command: &str) -> Option<Self> {
+        Verb::ALL.iter().find_map(|verb| {
+            let rest = command.strip_prefix("lifeboat ")?.strip_prefix(verb.syntax().0)?;
+            (!rest.ends_with("--help")).then(|| verb.alone().and_quoted(rest.trim_start()))
+        })
+    }
+}

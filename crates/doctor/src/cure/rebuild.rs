@@ -1,0 +1,150 @@
+//! Cures that start a new cluster, from a backup or from a member's data.
+
+use crate::{
+    facts::{MemberFacts, Observations},
+    finding::Step,
+    live::address,
+};
+use advice::{Suggestion, Verb};
+use hosts::{
+    discover::{host_of_url, remote_host_of_url},
+    platform::is_recoverable,
+    service::STOP_ETCD_POD,
+    spec::Service,
+};
+use std::collections::BTreeSet;
+
+impl Observations {
+    /// Rebuilds the cluster from the latest backup, without the members named in `gone`.
+    pub(crate) fn restore_cluster(&self, gone: &[&str]) -> Vec<Step> {
+        let backup =
+            (!self.invocation.has_repository).then_some(["--backup", "REPOSITORY_OR_FILE"]);
+        let restore = Verb::Recover.with(backup.into_iter().flatten());
+        self.recover("restore the latest backup", restore, None, gone)
+    }
+
+    /// Rebuilds the cluster from one member, while others may serve.
+    pub(crate) fn rebuild_running(&self, source: &MemberFacts) -> Vec<Step> {
+        let name = source.etcd_name();
+        let text = format!("rebuild the cluster from {name}; the old data of all members is kept");
+        self.recover(&text, Verb::Recover.with(["--from-member", name]), Some(source), &[])
+    }
+
+    /// The steps of a recovery without the members named in `gone`. Members cannot usually log in to
+    /// each other, so on one of their hosts, it recovers the `first` and then replaces the others.
+    pub(crate) fn recover(
+        &self,
+        text: &str,
+        mut command: Suggestion,
+        first: Option<&MemberFacts>,
+        gone: &[&str],
+    ) -> Vec<Step> {
+        let unqueried = crate::cluster::list_unqueried(self).map(|it| &it.name);
+        let unqueried = Vec::from_iter(unqueried.chain(&self.unexamined).map(MemberFacts::named));
+        let mut members = Vec::from_iter(self.members.iter().chain(&unqueried));
+        members.retain(|it| !gone.contains(&it.name.as_str()));
+        let own = self.members.iter().find(|it| it.service().is_some());
+        let own = own.filter(|_| self.cluster_file.is_none() && self.platform().is_none());
+        let first = own.map(|own| first.unwrap_or(own));
+        let is_other = |it: &MemberFacts| first.is_some_and(|first| !std::ptr::eq(first, it));
+
+        // `recover` takes no data from a cluster that serves, and starts none next to one.
+        let must_stop =
+            self.members.iter().any(MemberFacts::is_serving) && command.has_flag("from-member");
+        let running = members.iter().filter(|it| is_other(it) || must_stop && it.state().is_some());
+        let mut steps = Vec::from_iter(running.map(|it| self.stop_for_recovery(it)));
+        if let Some(platform) = self.platform().filter(|it| !is_recoverable(*it)) {
+            command = command.and(["--platform", platform.id()]);
+            command.verb = Verb::Plan;
+        }
+        let is_stored = self.invocation.has_repository && command.verb == Verb::Recover;
+        let hosts = match first {
+            Some(_) => Some("localhost".to_owned()),
+            None if self.cluster_file.is_some() && self.platform().is_none() => None,
+            None if is_stored && gone.is_empty() => None,
+            None => self.list_hosts(&members),
+        };
+        let command = command.and(hosts.iter().flat_map(|hosts| ["--discover", hosts]));
+        let host = first.and_then(MemberFacts::name_other_host);
+        steps.push(Step { host, ..self.suggest(text, &command) });
+        let others = members.iter().filter(|it| is_other(it));
+        steps.extend(
+            others.map(|it| self.replace_on_host(it, "join that cluster, one host at a time")),
+        );
+        steps
+    }
+
+    /// A host that was not examined is taken to run etcd as the examined ones do.
+    fn stop_for_recovery(&self, member: &MemberFacts) -> Step {
+        let known = [member].into_iter().chain(&self.members).find(|it| it.service().is_some());
+        let step = match known.and_then(MemberFacts::service) {
+            Some(Service::StaticPod(_)) => Step::run(
+                "stop the kubelet and etcd, and leave the manifest in place",
+                STOP_ETCD_POD,
+            ),
+            _ => known.unwrap_or(member).stop(),
+        };
+        Step { host: step.command.as_ref().and(member.name_other_host()), ..step }
+    }
+
+    /// The hosts of these members for `--discover`, if any is known.
+    fn list_hosts(&self, members: &[&MemberFacts]) -> Option<String> {
+        let host = |member: &&MemberFacts| {
+            let own = member.local.iter().flat_map(|local| &local.peer_urls);
+            let listed = self.listed_members().iter().filter(|it| it.name == member.etcd_name());
+            let listed = listed.flat_map(|it| it.peer_urls.iter().chain(&it.client_urls));
+            let endpoint =
+                member.live.as_ref().map(|it| format!("http://{}", address(&it.endpoint)));
+            let mut urls = own.chain(listed).chain(&endpoint);
+            let remote = urls.clone().find_map(|url| remote_host_of_url(url));
+            remote.or_else(|| host_of_url(urls.next_back()?))
+        };
+        let hosts = Vec::from_iter(members.iter().filter_map(host).collect::<BTreeSet<_>>());
+        (!hosts.is_empty()).then(|| hosts.join(","))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use hosts::platform::Platform;
+
+    fn list(steps: Vec<Step>) -> Vec<String> {
+        let line = |it: Step| Some(format!("{}: {}", it.host.unwrap_or_default(), it.command?));
+        steps.into_iter().filter_map(line).collect()
+    }
+
+    #[test]
+    fn rebuild_on_a_members_host_needs_no_ssh() {
+        let mut seen = Observations { cluster_file: None, ..Observations::healthy(2) };
+        seen.members[0].local.as_mut().unwrap().service =
+            Some(Service::StaticPod("/e.yaml".into()));
+        seen.members[1].local = None;
+        assert_eq!(
+            list(seen.rebuild_running(&seen.members[1])),
+            [
+                &format!(": {STOP_ETCD_POD}"),
+                &format!("m2: {STOP_ETCD_POD}"),
+                "m2: lifeboat recover run --from-member m2 --discover localhost",
+                ": lifeboat recover replace",
+            ]
+        );
+    }
+
+    #[test]
+    fn restore_names_the_hosts_unless_the_repository_does() {
+        let hosts = "--discover m1.test,m2.test";
+        for (platform, has_repository, command) in [
+            (None, false, format!("run --backup REPOSITORY_OR_FILE {hosts}")),
+            (Some(Platform::K3s), true, "run".to_owned()),
+            (Some(Platform::Talos), true, format!("plan --platform talos {hosts}")),
+        ] {
+            let mut seen = Observations { cluster_file: None, ..Observations::healthy(2) };
+            seen.members[0].local.as_mut().unwrap().platform = platform;
+            seen.invocation.has_repository = has_repository;
+            assert_eq!(list(seen.restore_cluster(&[])), [format!(": lifeboat recover {command}")]);
+            let replace = seen.replace_member(&seen.members[0]).remove(0);
+            assert_eq!(replace.command.is_none(), platform.is_some());
+        }
+    }
+}
