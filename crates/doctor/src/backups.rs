@@ -128,6 +128,10 @@ fn restore(
         |it: &&MemberFacts| it.state().map(|it| it.revision).or(it.data.position().map(|it| it.1));
     let survivor = seen.members.iter().filter(outside).max_by_key(revision);
     let mut steps = if let Some(member) = survivor.filter(|it| revision(it) >= Some(good)) {
+        if member.is_serving() {
+            // Both clusters accept writes, so each may have some that the other lacks.
+            return seen.choose_data(member);
+        }
         seen.rebuild_running(member)
     } else {
         // The cluster has quorum, which only a distribution's printed procedure does not check.
@@ -268,6 +272,12 @@ mod tests {
             };
             let state = seen.states_mut().last().unwrap();
             (state.cluster_id, state.revision) = (etcd_schema::ClusterId(2), Revision(revision));
+            if revision == 500 {
+                let cure = &crate::Diagnosis::of(&seen).findings[0].cure;
+                let is_choice = |it: &Step| it.command.is_none() || it.only_if.is_some();
+                assert!(cure.iter().all(is_choice), "both clusters accept writes: {cure:?}");
+                seen.fail(2, crate::live::FaultKind::Stalled);
+            }
             let restore = format!("lifeboat recover run c.yaml {source}");
             let found =
                 seen.assert_findings("data_lost, other_cluster m3", &[&restore, "lifeboat status"]);

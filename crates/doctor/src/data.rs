@@ -249,7 +249,14 @@ pub fn diagnose_directory(data_dir: &Path, wal_dir: Option<&Path>) -> Vec<Findin
     command.extend(wal_dir.map(|dir| format!(" --wal-dir {}", quote(&dir.to_string_lossy()))));
     let (now, members) = (Timestamp::now(), vec![member]);
     let invocation = Invocation { command, ..Invocation::default() };
-    Diagnosis::of(&Observations { now, members, invocation, ..Observations::default() }).findings
+    let seen = Observations { now, members, invocation, ..Observations::default() };
+    let mut findings = Diagnosis::of(&seen).findings;
+    // A directory alone does not show whether the cluster needs a restore, or from where.
+    for step in findings.iter_mut().flat_map(|it| &mut it.cure).filter(|it| it.restores()) {
+        let examine = Step::run("find the best source of data, on its host", "lifeboat doctor");
+        *step = Step { only_if: step.only_if.take(), ..examine };
+    }
+    findings
 }
 
 /// The alarms outlast a restart. With a running member, other rules report them.

@@ -200,9 +200,11 @@ pub(crate) fn prefer_replacement(seen: &Observations, findings: &mut [Finding]) 
             let (own, others) =
                 finding.cure.drain(at..).partition::<Vec<_>, _>(|it| it.only_if.is_none());
             finding.cure.push(replace(seen, member));
-            finding
-                .cure
-                .extend(only_if("no other members have quorum", own).into_iter().chain(others));
+            let condition = match finding.cause {
+                Cause::DataLost => "doctor finds neither quorum nor data on the other hosts",
+                _ => "no other members have quorum",
+            };
+            finding.cure.extend(only_if(condition, own).into_iter().chain(others));
         }
         finding.evidence.push(sign.to_owned());
     }

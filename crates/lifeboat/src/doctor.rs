@@ -261,7 +261,8 @@ impl Doctor<'_> {
     }
 
     async fn examine(&self) -> Result<(Examination, Diagnosis), ExamineError> {
-        let on_waiting = |endpoint: &str| info_line!("waiting for {endpoint}");
+        let once = std::sync::Once::new();
+        let on_waiting = |endpoint: &str| once.call_once(|| info_line!("waiting for {endpoint}"));
         let status = async {
             let backups = match &self.backups {
                 Ok(Some(backups)) => backups,

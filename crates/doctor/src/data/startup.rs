@@ -145,7 +145,10 @@ fn check_empty(seen: &Observations, member: &MemberFacts, earlier: &[Finding]) -
         if is_waiting || !is_unexplained || member.log.is_start_rejected() {
             return None;
         }
-        cure.push(Step::manual("if it is new and has never held data, only start it"));
+        let mut stored = seen.backups.iter().flat_map(|it| &it.report.clusters);
+        if stored.all(|it| it.last_backup.is_none()) {
+            cure.extend(only_if("it is new and has never held data", [Step::manual("start it")]));
+        }
     }
     evidence
         .extend(error.map(|error| format!("in an existing cluster, etcd fails with `{error}`")));

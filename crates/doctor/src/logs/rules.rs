@@ -169,8 +169,9 @@ pub(crate) fn add_evidence(seen: &Observations, findings: &mut [Finding]) {
         let Some(finding) = at.map(|at| &mut findings[at]) else { continue };
         let (log, name) = (&member.log, &member.name);
         let which = if log.is_exit_current { "its last start" } else { "an earlier start" };
-        // systemd has already given the exit code.
-        let exit = log.exit.iter().filter(|it| !it.contains("with result 'exit-code'"));
+        // systemd has already given the exit code or the signal.
+        let exit =
+            log.exit.iter().filter(|it| !has_any(it, &["result 'exit-code'", "result 'signal'"]));
         let mut lines: Vec<_> = exit.map(|it| format!("{which} ended with `{it}`")).collect();
         if matches!(finding.cause, Cause::MemberDown | Cause::NoQuorum)
             && log.known_exit().is_none()

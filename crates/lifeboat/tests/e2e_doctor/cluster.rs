@@ -87,7 +87,7 @@ fn a_lost_quorum_is_restored_from_the_survivor() {
         );
         // One endpoint is enough, as its member list has the others.
         scene.diagnose(&format!("--endpoints {}", scene.client_url(0)), "no_quorum");
-        scene.cure(&scene.diagnose("c.yaml", "no_quorum"));
+        scene.cure_if(&scene.diagnose("c.yaml", "no_quorum"), "cannot start again");
         scene.assert_cured();
         assert_eq!(scene.client().etcdctl(["get", "kept", "--print-value-only"]).stdout, "yes\n");
     });

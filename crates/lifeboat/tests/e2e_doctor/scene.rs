@@ -267,10 +267,20 @@ impl Scene {
         panic!("doctor did not name {cause} first: {last}");
     }
 
-    /// Runs all commands of the finding's cure, as printed. Prompts are skipped.
+    /// Runs the commands of the finding's first cure, as printed. Prompts are skipped.
     #[track_caller]
     pub(crate) fn cure(&self, finding: &Value) {
-        let commands = finding["cure"].as_array().unwrap().iter();
+        self.cure_if(finding, "");
+    }
+
+    /// Runs the first cure whose condition has these words.
+    #[track_caller]
+    pub(crate) fn cure_if(&self, finding: &Value, words: &str) {
+        let steps = finding["cure"].as_array().unwrap();
+        let mut conditions =
+            steps.iter().filter(|it| it["command"].is_string()).map(|it| &it["only_if"]);
+        let chosen = conditions.find(|it| it.as_str().unwrap_or("").contains(words));
+        let commands = steps.iter().filter(|it| Some(&it["only_if"]) == chosen);
         let commands: Vec<_> = commands.filter_map(|step| step["command"].as_str()).collect();
         assert!(!commands.is_empty(), "{finding}");
         for (at, command) in commands.iter().enumerate() {

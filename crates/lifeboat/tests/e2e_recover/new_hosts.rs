@@ -33,8 +33,8 @@ fn a_cluster_whose_hosts_are_gone_comes_back_on_new_ones() {
     let plan = plan.stderr_has(&["n1: no old data", "n1, n2, n3: the unit etcd is not enabled"]);
     assert!(!plan.stderr.contains("error"), "{plan}");
     assert!(!plan.stdout.contains("systemctl"), "{plan}");
-    let next = format!("next: lifeboat recover run {} --state-dir ", scene.spec().display());
-    plan.stderr_has(&[&next, " --agent "]);
+    let next = format!("next: lifeboat recover run {} --agent ", scene.spec().display());
+    plan.stderr_has(&[&next, "launcher --state-dir "]);
     let dry_run = Run::of(&mut scene.recover("run", ["--dry-run", "-v"])).ok();
     assert!(dry_run.stdout.contains("systemctl stop"), "{dry_run}");
     assert!(dry_run.stdout.contains("in /var/lib/etcd/n1; no old data"), "{dry_run}");

@@ -27,8 +27,18 @@ fn printed_commands_recover_one_member_and_then_all() {
     third.try_ssh("lifeboat recover replace --yes").code_is(5).stderr_has(&["m3 is healthy"]);
 
     first.ssh("lifeboat backup --wait 5m");
+    assert_eq!(first.ssh("lifeboat member list").stdout.lines().count(), 3);
+    first.ssh("lifeboat endpoint health");
+    let url = r#""$(grep -om1 's3://[^ "]*' /etc/lifeboat/lifeboat.yaml)""#;
+    first.ssh(&format!("lifeboat restore --repo {url} --data-dir /srv/decrypted"));
+    // The config names every member, and another one must not answer for this host's.
+    first.ssh(&format!("grep -F {}: /etc/lifeboat/lifeboat.yaml", second.address()));
+    first.ssh("systemctl stop etcd");
+    third.ssh("systemctl stop etcd");
+    let plan = first.ssh("lifeboat recover run --discover localhost --dry-run");
+    assert!(!plan.stderr.contains("is named m2"), "{plan}");
     site.on_all(WIPE);
-    second.try_ssh("lifeboat recover replace").code_is(5).stderr_has(&["lifeboat recover run"]);
+    second.try_ssh("lifeboat recover replace").code_is(5).stderr_has(&["`lifeboat doctor`"]);
     let recovered = follow(second, &failed, "--discover");
     let plan = recovered.stderr.lines().take_while(|line| !line.starts_with("built for"));
     assert!(plan.count() <= 15, "{recovered}");

@@ -215,7 +215,7 @@ mod tests {
         assert_eq!(
             AgentAnswer::disown_new_clusters(&mut answers, None),
             [
-                "m1: etcd is serving, but it was reinitialised with an empty data directory: it is at revision 5, while the data on m2's disk is at 800"
+                "m1: etcd is serving, but it was reinitialised with an empty data directory or an older disk: it is at revision 5, while the data on m2's disk is at 800"
             ]
         );
     }
@@ -246,7 +246,7 @@ mod tests {
         let doubted = serving(20, 30, &[9]).doubt_same_cluster(&backup).unwrap();
         assert_eq!(
             doubted,
-            "it was reinitialised with an empty data directory: it is at revision 20, while the backup is at 600"
+            "it was reinitialised with an empty data directory or an older disk: it is at revision 20, while the backup is at 600"
         );
         assert_eq!(serving(400, 30, &[1]).doubt_same_cluster(&backup), None);
         assert_eq!(serving(700, 800, &[9]).doubt_same_cluster(&backup), None);

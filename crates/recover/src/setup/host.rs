@@ -7,7 +7,7 @@ use super::{
     replacement::{Addresses, Replacement},
 };
 use hosts::{
-    discover::{FileOverlay, HostReport, StartRisks, visit_host},
+    discover::{FileOverlay, HostReport, StartRisks, remote_host_of_url, visit_host},
     quote, quote_path,
     shell::wrap_in_main,
     spec::{ClientCertificates, HostSpec},
@@ -242,11 +242,19 @@ impl PreparedHost {
                     spec.etcd.certificates =
                         Some(ClientCertificates { ca: tls.ca, cert: tls.cert, key: tls.key });
                 }
-                // Behind NAT, a host may not reach the address that it advertises.
+                // Behind NAT, a host may not reach the address that it advertises. Endpoints on
+                // other hosts are those of members that the recovery leaves out.
+                let is_here = |url: &String| {
+                    remote_host_of_url(url).is_none_or(|host| {
+                        host == self.report.hostname
+                            || host.parse().is_ok_and(|it| self.report.addresses.contains(&it))
+                    })
+                };
                 if let Some(member) = spec.member.as_mut().filter(|_| is_only_member) {
                     let is_new =
                         |url: &String| url.starts_with("http") && !member.client_urls.contains(url);
-                    let new: Vec<_> = endpoints.into_iter().filter(is_new).collect();
+                    let new: Vec<_> =
+                        endpoints.into_iter().filter(is_new).filter(is_here).collect();
                     member.client_urls.extend(new);
                 }
             }

@@ -95,6 +95,11 @@ cures! {
         only_if: GONE,
         ..THREE
     };
+    all emptied_member_advertises_any_address_with_tls: MemberEmptied => Case {
+        fault: "set_variable ADVERTISE_CLIENT_URLS https://0.0.0.0:2379; wipe; start",
+        security: Security::Tls,
+        ..THREE
+    };
     all database_is_damaged_after_the_last_backup: DataDamaged => Case {
         fault: "etcdctl snapshot save /srv/s.db; restore_with_defaults; start; serves
                 at 1 member update $(id_of 1) --peer-urls http://$address:2380
