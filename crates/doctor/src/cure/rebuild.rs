@@ -67,10 +67,12 @@ impl Observations {
         let command = command.and(hosts.iter().flat_map(|hosts| ["--discover", hosts]));
         let host = first.and_then(MemberFacts::name_other_host);
         steps.push(Step { host, ..self.suggest(text, &command) });
+        // An emptied member may know no other one, as on kubeadm's first node.
+        let url = first.and_then(find_remote_endpoint);
+        let join = Verb::Replace.with(url.iter().flat_map(|url| ["--endpoints", url]));
+        let join = self.suggest("join that cluster, one host at a time", &join);
         let others = members.iter().filter(|it| is_other(it));
-        steps.extend(
-            others.map(|it| self.replace_on_host(it, "join that cluster, one host at a time")),
-        );
+        steps.extend(others.map(|it| Step { host: it.name_other_host(), ..join.clone() }));
         steps
     }
 
@@ -104,6 +106,13 @@ impl Observations {
     }
 }
 
+/// A client URL at which other hosts reach the member.
+fn find_remote_endpoint(member: &MemberFacts) -> Option<&String> {
+    let own = member.local.iter().flat_map(|local| &local.client_urls);
+    let queried = member.live.iter().map(|live| &live.endpoint);
+    queried.chain(own).find(|url| remote_host_of_url(url).is_some())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -126,7 +135,7 @@ mod tests {
                 &format!(": {STOP_ETCD_POD}"),
                 &format!("m2: {STOP_ETCD_POD}"),
                 "m2: lifeboat recover run --from-member m2 --discover localhost",
-                ": lifeboat recover replace",
+                ": lifeboat recover replace --endpoints https://m2.test:2379",
             ]
         );
     }

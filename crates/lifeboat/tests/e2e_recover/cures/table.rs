@@ -74,7 +74,13 @@ cures! {
         ..THREE
     };
 
-    all two_of_three_hosts_are_gone: NoQuorum => Case { lost_hosts: 2, only_if: GONE, ..THREE };
+    all two_of_three_hosts_are_gone: NoQuorum => Case {
+        lost_hosts: 2,
+        only_if: GONE,
+        // Doctor then warns until the settings list the former members no more.
+        by_hand: &[("rebuild", "set_variable INITIAL_CLUSTER m3=http://$address:2380; restart")],
+        ..THREE
+    };
     all two_of_three_members_are_stopped: NoQuorum => Case { fault: "on 1 stop; on 2 stop", ..THREE };
     all all_members_started_empty: DataLost => Case {
         fault: "lifeboat backup --repo /repo --cluster c --endpoints 127.0.0.1:2379; on_all wipe
@@ -243,8 +249,12 @@ cures! {
         ..THREE
     };
     all member_was_emptied: MemberEmptied => Case { fault: "wipe; start", ..THREE };
-    all member_was_emptied_while_the_database_is_full: MemberEmptied =>
-        Case { fault: "set_quota 4000000; put_large 50; wipe", ..THREE };
+    all member_was_emptied_while_the_database_is_full: MemberEmptied => Case {
+        // The new member gets a snapshot, as in an older cluster. Replaying every write would fill it.
+        fault: "on_all 'set_variable SNAPSHOT_COUNT 1; set_variable SNAPSHOT_CATCHUP_ENTRIES 1'
+                set_quota 4000000; put_large 50; wipe",
+        ..THREE
+    };
     all member_was_emptied_next_to_an_unused_learner: MemberEmptied => Case {
         fault: "at 1 member add m4 --learner --peer-urls http://$(address_of 4):2380; wipe",
         only_if: Some("is lost too"),
