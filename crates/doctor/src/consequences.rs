@@ -15,8 +15,13 @@ pub(crate) fn arrange(seen: &Observations, findings: &mut Vec<Finding>) {
         finding.cure.sort_by_key(rank);
     }
     let mut groups = Vec::<Vec<Finding>>::new();
-    // No member may join a cluster that has lost its data, so that loss precedes their faults.
-    findings.sort_by_key(|it| if is_loss(it) { Cause::DataOutsideVolume } else { it.cause });
+    findings.sort_by_key(|it| match it.cause {
+        // No member may join a cluster that has lost its data, so that loss precedes their faults.
+        Cause::DataLost if is_loss(it) => Cause::DataOutsideVolume,
+        // If every member runs, a closed peer port precedes the lack of quorum that it causes.
+        Cause::PeerUnreachable if !seen.has_absent_member() => Cause::MemberNeverStarted,
+        cause => cause,
+    });
     for mut finding in findings.drain(..) {
         match groups.iter_mut().rfind(|group| group.iter().any(|it| covers(seen, it, &finding))) {
             Some(group) => {
@@ -50,6 +55,7 @@ fn covers(seen: &Observations, cause: &Finding, other: &Finding) -> bool {
             | MembersDisagree,
         ) => is_loss(cause),
         (NoQuorum, PeerUnreachable) => seen.has_absent_member(),
+        (PeerUnreachable, NoQuorum) => !commands().any(Step::restores),
         (_, NoQuorum) => {
             commands().all(is_repeated) && !seen.members.iter().any(|it| it.host_error.is_some())
         }
