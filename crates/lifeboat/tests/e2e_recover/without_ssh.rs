@@ -82,7 +82,14 @@ fn local_replacement_checks_the_start_and_resumes_with_a_password() {
     fail();
     let back = host.ssh("lifeboat recover rollback --yes --user root:sesame");
     assert!(back.stdout.contains("m1, m2 healthy"), "{back}");
+    // This time, etcd has exited before its start command returns.
+    let wrapper = "/usr/local/bin/systemctl";
+    let script = "#!/bin/sh\n[ \"$1 $2\" = 'start --no-block' ] || exec /bin/systemctl \"$@\"\n\
+                  /bin/systemctl start \"$3\" || touch /exited\n";
+    host.write(wrapper, script);
+    host.ssh(&format!("chmod +x {wrapper}"));
     fail();
+    host.ssh(&format!("rm {wrapper} /exited"));
     replace_with("").ok().stderr_has(&["resuming run"]);
     assert_eq!(cluster.client().try_etcdctl_at(2, ["get", "key"]).ok().stdout, "key\nkept\n");
     host.ssh("rmdir /empty && ! grep -r sesame ~/.local/state/lifeboat /var/lib/lifeboat/recover");

@@ -119,11 +119,15 @@ impl StepBuilder<'_> {
     pub(super) fn start_etcd(&self) -> HostCommands {
         let (etcd, started) = (self.etcd_shell(), self.test_started());
         let mark = format!("{}/started", self.run_dir);
-        let check = format!("{started} && {}", etcd.test_is_started());
+        // etcd may exit right after its start. The step that waits for it reports the error.
+        let check = format!(
+            "{started} && {{ [ -n \"${{just_started:-}}\" ] || {{ {}; }}; }}",
+            etcd.test_is_started()
+        );
         // Without data and a log, etcd would begin a new cluster.
         let run = format!(
             "if ! {{ {} && {}; }}; then echo 'the new data is no longer in place' >&2; return 1; fi\n\
-             touch {mark}\n{}\n{}",
+             touch {mark}\n{}\n{}\njust_started=1",
             self.test_swapped(),
             self.test_has_log(),
             sync_file(&mark),
