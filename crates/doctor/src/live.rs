@@ -160,10 +160,8 @@ impl MemberState {
 impl ListedMember {
     /// Puts its peer URL's host in client URLs like 0.0.0.0, which would lead to the local member.
     pub(crate) fn with_own_host(mut self) -> Self {
-        let own = self.peer_urls.first().and_then(|url| address(url).rsplit_once(':'));
-        let Some(host) = own.map(|(host, _)| format!("//{host}:")) else { return self };
         for url in &mut self.client_urls {
-            *url = url.replace("//0.0.0.0:", &host).replace("//[::]:", &host);
+            hosts::discover::replace_wildcard(url, &self.peer_urls);
         }
         self
     }

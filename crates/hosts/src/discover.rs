@@ -20,7 +20,7 @@ mod visit;
 
 pub use cluster::{
     Discovery, DiscoverySources, HOST_PLACEHOLDER, KnownMember, KnownMembers, describe_cluster,
-    host_of_platform_member, host_of_url, remote_host_of_url,
+    host_of_platform_member, host_of_url, remote_host_of_url, replace_wildcard, with_host,
 };
 pub use finding::Finding;
 pub use gather::{GatherError, HostInventory};

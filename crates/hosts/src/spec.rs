@@ -445,11 +445,8 @@ impl MemberSpec {
     fn with_client_urls(mut self) -> Self {
         let parsed = self.peer_urls.first().and_then(|url| url::Url::parse(url).ok());
         // A certificate is not valid for a wildcard address.
-        if let Some(host) = parsed.as_ref().and_then(url::Url::host_str) {
-            let own = format!("https://{host}:");
-            for url in &mut self.client_urls {
-                *url = url.replace("https://0.0.0.0:", &own).replace("https://[::]:", &own);
-            }
+        for url in self.client_urls.iter_mut().filter(|url| url.starts_with("https:")) {
+            crate::discover::replace_wildcard(url, &self.peer_urls);
         }
         if let Some(mut url) = parsed.filter(|_| self.client_urls.is_empty()) {
             // Only URLs without a host have no port, and these are refused.

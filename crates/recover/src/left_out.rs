@@ -165,7 +165,7 @@ impl LeftOut {
                 continue;
             };
             for url in member.peer_urls.iter_mut().chain(&mut member.client_urls) {
-                *url = on_host::with_host(url, host).unwrap_or(url.clone());
+                *url = hosts::discover::with_host(url, host).unwrap_or(url.clone());
             }
         }
     }

@@ -165,6 +165,21 @@ pub fn remote_host_of_url(url: &str) -> Option<String> {
     host_of_url(url).filter(|host| host != "localhost" && !host.parse().is_ok_and(is_local))
 }
 
+/// Replaces the host of a URL that has a port.
+pub fn with_host(url: &str, host: &str) -> Option<String> {
+    let host = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
+    Some(format!("{}://{host}:{}", url.split_once("://")?.0, super::distribution::port_of(url)?))
+}
+
+/// Replaces a wildcard address in a member's client URL with the host of its first peer URL.
+pub fn replace_wildcard(url: &mut String, peer_urls: &[String]) {
+    if matches!(host_of_url(url).as_deref(), Some("0.0.0.0" | "::"))
+        && let Some(own) = peer_urls.first().and_then(|it| with_host(url, &host_of_url(it)?))
+    {
+        *url = own;
+    }
+}
+
 /// Stands for a host that the user must fill in.
 pub const HOST_PLACEHOLDER: &str = "HOST";
 

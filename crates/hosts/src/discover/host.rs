@@ -173,6 +173,16 @@ impl HostReport {
         self.etcd.iter().chain(&self.others).chain(&self.ignored)
     }
 
+    /// Whether a name or an address is one of this host's. It may query DNS, so it can block.
+    pub fn has_name(&self, name: &str) -> bool {
+        let resolve = || std::net::ToSocketAddrs::to_socket_addrs(&(name, 0)).into_iter().flatten();
+        // Debian resolves a machine's own name to loopback, which every host has.
+        let is_own = |ip: std::net::IpAddr| {
+            self.addresses.contains(&ip) && (!ip.is_loopback() || name.parse() == Ok(ip))
+        };
+        name == self.host || name == self.hostname || resolve().any(|it| is_own(it.ip()))
+    }
+
     /// Adds a distribution of Kubernetes that runs etcd itself. Several signs may point to the same one.
     fn report_platform(&mut self, platform: Platform) {
         let finding = Finding::RunByPlatform { host: self.host.clone(), platform };

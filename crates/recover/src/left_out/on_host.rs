@@ -9,7 +9,7 @@ use hosts::{
     discover::{
         StartRisks,
         distribution::{self, port_of},
-        host_of_url, remote_host_of_url, visit_this_host_for,
+        host_of_url, remote_host_of_url, visit_this_host_for, with_host,
     },
     platform::Platform,
     spec::Service,
@@ -177,11 +177,6 @@ async fn query(host: &AgentQuestion, url: String) -> Option<Probe> {
     let members = timeout(PROBE_TIMEOUT, connection.members()).await.ok()?.ok()?.members;
     let has_quorum = matches!(timeout(PROBE_TIMEOUT, connection.health()).await, Ok(Ok(_)));
     Some(Probe { has_quorum, members, ..Probe::default() })
-}
-
-pub(super) fn with_host(url: &str, host: &str) -> Option<String> {
-    let host = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
-    Some(format!("{}://{host}:{}", url.split_once("://")?.0, port_of(url)?))
 }
 
 /// The local and remote ends in a line of `/proc/net/tcp`, which prints native 32-bit words.

@@ -386,9 +386,7 @@ async fn find_installation(
 /// Describes the host of a distribution.
 fn describe_server(host: &PreparedHost, known: Option<&KnownMembers>) -> Option<HostSpec> {
     let (report, installation) = (&host.report, host.setup.platform.as_ref()?);
-    let is_own = |name: String| {
-        name == report.host || name.parse().is_ok_and(|it| report.addresses.contains(&it))
-    };
+    let is_own = |name: String| report.has_name(&name);
     let mut members = known.into_iter().flat_map(|known| &known.members);
     let listed =
         members.find(|it| it.peer_urls.iter().filter_map(|url| host_of_url(url)).any(is_own));

@@ -245,10 +245,7 @@ impl PreparedHost {
                 // Behind NAT, a host may not reach the address that it advertises. Endpoints on
                 // other hosts are those of members that the recovery leaves out.
                 let is_here = |url: &String| {
-                    remote_host_of_url(url).is_none_or(|host| {
-                        host == self.report.hostname
-                            || host.parse().is_ok_and(|it| self.report.addresses.contains(&it))
-                    })
+                    remote_host_of_url(url).is_none_or(|host| self.report.has_name(&host))
                 };
                 if let Some(member) = spec.member.as_mut().filter(|_| is_only_member) {
                     let is_new =
