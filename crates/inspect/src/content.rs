@@ -78,6 +78,22 @@ pub fn list_content_changes(old: &Value, new: &Value, is_secret: bool) -> Vec<Fi
     fields
 }
 
+/// The clients that own fields through a server-side apply.
+pub(crate) fn list_appliers(object: &Value) -> Vec<&str> {
+    let entries = object["metadata"]["managedFields"].as_array().into_iter().flatten();
+    let applied = entries.filter(|it| it["operation"] == "Apply" && it["subresource"] != "status");
+    let managers = applied.filter_map(|it| it["manager"].as_str());
+    managers.filter(|it| *it != "kubectl-last-applied").collect()
+}
+
+/// Returns true if a client has applied an object for the first time. An undelete only gives the
+/// fields back to their managers.
+pub(crate) fn has_new_applier(old: &Value, new: &Value) -> bool {
+    let mut entries = old["metadata"]["managedFields"].as_array().into_iter().flatten();
+    list_appliers(new).iter().any(|it| !list_appliers(old).contains(it))
+        && entries.all(|it| name_client(it) != "lifeboat")
+}
+
 /// Who has written a version.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Author {

@@ -4,6 +4,7 @@
 //! values whose bytes differ are decrypted and decoded.
 
 mod fields;
+mod lines;
 mod live;
 mod routine;
 mod values;

@@ -11,13 +11,15 @@ mod key_history;
 mod names;
 mod scope;
 mod tracker;
+mod undo_record;
 
 pub use accidents::{Accident, find_accidents};
-pub use changesets::{ChangeId, Changeset};
+pub use changesets::{ChangeId, Changeset, Recurring};
 pub use deletions::{Deletion, DeletionGroup, group_deletions};
 pub use edits::Edit;
 pub use key_history::KeyHistory;
 pub use scope::{ObjectName, is_routine};
+pub use undo_record::UndoRecord;
 
 use crate::{InspectError, Inspector, Selection, View, keyring::OlderKeys};
 use data_dir::TimeBounds;
@@ -129,6 +131,8 @@ pub struct Version {
     release: Option<u32>,
     /// A checksum of the mark by which a deployment tool finds it, and prunes it.
     application: Option<u32>,
+    /// For a cluster-scoped object, a checksum of the namespace that it refers to.
+    linked_namespace: Option<u32>,
     has_labels: bool,
     is_unreadable: bool,
 }
@@ -201,6 +205,7 @@ pub struct Timeline {
     changes: Vec<KeyChange>,
     /// Latest first.
     edits: Vec<Edit>,
+    undos: Vec<(Occurrence, UndoRecord)>,
     /// Terminating namespaces and CRDs that still have selected objects.
     doomed_parents: BTreeSet<Vec<u8>>,
     coverage: Coverage,
@@ -236,6 +241,7 @@ impl Inspector {
             steps: 0,
             changes: Vec::new(),
             edits: Vec::new(),
+            undos: Vec::new(),
             coverage: Coverage { oldest: view.revision(), ..Coverage::default() },
         })
     }
@@ -338,6 +344,7 @@ impl Timeline {
         self.coverage.written = period.date(period.start.revision());
         self.changes.extend(tracker.changes.into_iter().rev());
         self.edits.extend(tracker.edits.into_iter().rev());
+        self.undos.extend(tracker.undos);
         self.coverage.is_truncated = tracker.is_truncated;
         if let Some(KeyChange { when, .. }) = self.changes.last().filter(|_| tracker.is_truncated) {
             (self.coverage.oldest, self.coverage.written) = (when.after.revision, when.written);

@@ -13,3 +13,4 @@ pub use client::Client;
 pub use execute::{ObjectFailure, Report, dry_run, execute};
 pub use kubeconfig::load_kubeconfig;
 pub use live::{find_added, find_lost, read_live};
+pub use revert::record_undo;

@@ -14,7 +14,7 @@ use crate::{
     order,
     plan::{Action, Entry, ObjectId, Plan, SkipReason, Warning},
     releases,
-    undo::Edited,
+    undo::{Edited, users::Users},
     warnings::argo_applications,
 };
 
@@ -69,6 +69,7 @@ pub struct Backup {
     pub is_undo: bool,
     /// The objects that this change has created or updated.
     pub edits: HashMap<ObjectId, Edited>,
+    pub(crate) users: Users,
     pub(crate) warnings: Vec<Warning>,
     /// The objects whose encryption key is not available.
     undecryptable: BTreeSet<ObjectId>,

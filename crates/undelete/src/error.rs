@@ -30,6 +30,9 @@ pub enum UndeleteError {
     /// The records of a release are no longer as the change has left them.
     #[error("{0} has changed since, so this operation cannot be undone; nothing was changed")]
     ReleaseChanged(Release),
+    /// The kube-system namespace has another uid.
+    #[error("the change did not happen in the cluster at {0}; nothing was changed")]
+    OtherCluster(String),
     /// A copy has no single original.
     #[error("a copy needs a selection in exactly one namespace, and a different name")]
     NotOneNamespace,
@@ -87,9 +90,10 @@ impl Explain for UndeleteError {
             | Self::Kubeconfig(_)
             | Self::NotOneNamespace
             | Self::TooManyStates(_) => FailureKind::Settings,
-            Self::DirectoryExists(_) | Self::Undecryptable { .. } | Self::ReleaseChanged(_) => {
-                FailureKind::Refused
-            }
+            Self::DirectoryExists(_)
+            | Self::Undecryptable { .. }
+            | Self::ReleaseChanged(_)
+            | Self::OtherCluster(_) => FailureKind::Refused,
             Self::Unreachable { .. } => FailureKind::ClusterUnreachable,
             Self::NothingSelected { .. }
             | Self::NothingDeleted
@@ -131,7 +135,7 @@ impl Explain for UndeleteError {
             ),
             Self::DirectoryExists(_) => advise!("choose a new directory"),
             Self::Manifests { .. } => advise!("check the parent directory and its free space"),
-            Self::Kubeconfig(_) => {
+            Self::Kubeconfig(_) | Self::OtherCluster(_) => {
                 advise!("select a cluster with `--kubeconfig FILE` and `--context NAME`")
             }
             Self::Unauthorized { .. } => advise!(

@@ -37,7 +37,7 @@ pub use collect::{Collected, Item, Role, State, collect};
 pub use error::UndeleteError;
 pub use manifests::{check_directory, write_manifests};
 pub use plan::{
-    Action, Entry, ObjectId, Plan, SkipReason, SourcePoint, Target, Warning, list_some,
+    Action, Entry, NextStep, ObjectId, Plan, SkipReason, SourcePoint, Target, Warning, list_some,
 };
 pub use planner::{Live, plan};
 pub use point::{ChosenView, Reason, choose_view};

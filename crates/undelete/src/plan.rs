@@ -22,14 +22,27 @@ pub struct Plan {
     pub entries: Vec<Entry>,
     /// How the result may differ from what the user expects.
     pub warnings: Vec<Warning>,
+    /// What the user may have to do after an undo.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub next_steps: Vec<NextStep>,
     /// The former uids of owners that have or will get a new one.
     #[serde(skip)]
     pub former_owners: HashSet<String>,
 }
 
+/// A command to run after a plan.
+#[derive(Clone, Debug, Serialize)]
+pub struct NextStep {
+    /// Why or when it is needed.
+    pub cause: String,
+    /// The command.
+    pub command: String,
+}
+
 impl Plan {
     pub(crate) fn empty(source: SourcePoint, target: Target, warnings: Vec<Warning>) -> Self {
-        Self { source, target, entries: Vec::new(), warnings, former_owners: HashSet::new() }
+        let (entries, next_steps, former_owners) = Default::default();
+        Self { source, target, entries, warnings, next_steps, former_owners }
     }
 
     /// The number of entries that write something.
@@ -100,6 +113,10 @@ pub struct SourcePoint {
 }
 
 impl SourcePoint {
+    pub(crate) fn kubectl(&self, verb: &str, id: &ObjectId) -> String {
+        format!("kubectl {verb} {}{}", id.to_arguments(), self.kubectl_flags)
+    }
+
     /// The command that undeletes one object from the same state.
     pub(crate) fn command(&self, kind: &str, namespace: Option<&str>, name: &str) -> String {
         let target = ObjectId::new(kind, namespace, name).to_arguments();
@@ -489,6 +506,8 @@ pub enum Warning {
     NotSelected { count: usize },
     #[error("custom resources lose the fields that the former schema of {object} does not have")]
     SchemaReverted { object: ObjectId },
+    #[error("recreating {object} replaces all its Pods at once")]
+    PodsReplaced { object: ObjectId },
     #[error("the API server's dry run rejects {object}: {cause}")]
     Rejected { object: ObjectId, cause: String },
     #[error(

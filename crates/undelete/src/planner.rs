@@ -88,7 +88,12 @@ pub fn plan(
         is_selected: it.role == Role::Selected,
     });
     let entries = objects.chain(backup.omitted.iter().cloned()).collect();
-    Plan { source, target, entries, warnings, former_owners }
+    let mut plan = Plan { entries, former_owners, ..Plan::empty(source, target, warnings) };
+    if !backup.edits.is_empty() {
+        undo::effects::keep_used(backup, live, &mut plan);
+        plan.next_steps = undo::effects::list_next_steps(backup, live, &plan);
+    }
+    plan
 }
 
 pub(crate) struct Planner<'a> {

@@ -1,12 +1,15 @@
 //! Undoes one change. What it has deleted is an ordinary undelete; its edits are added to that.
 
+pub(crate) mod effects;
 pub(crate) mod judge;
 pub(crate) mod merge;
+pub(crate) mod ownership;
+pub(crate) mod users;
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, HashSet};
 
 use etcd_schema::KeyValue;
-use inspect::{Changeset, Edit, Inspector, Selection, Timeline, View};
+use inspect::{Changeset, Edit, Inspector, Release, Selection, Timeline, View};
 use kube_objects::convert_to_stable;
 use serde_json::Value;
 
@@ -21,8 +24,8 @@ use crate::{
     since::open_states,
 };
 
-/// The kinds that stop working if an object that they refer to is deleted.
-const USERS: [&str; 5] = ["cronjobs", "daemonsets", "deployments", "ingresses", "statefulsets"];
+/// Objects of these API groups can break the API server if they stay without their own server.
+const EXTENSION_GROUPS: [&str; 2] = [object::ADMISSION_GROUP, "apiregistration.k8s.io"];
 
 /// What a change has done to an object. [`Object::value`] is the version before it, if any.
 #[derive(Clone)]
@@ -33,8 +36,12 @@ pub struct Edited {
     pub origin: Origin,
     /// An object with data, or one that is not part of the change, that would be deleted with it.
     pub dependent: Option<ObjectId>,
-    /// An object that is not part of the change, and refers to this new one.
-    pub user: Option<ObjectId>,
+    /// An older object that it owns, as after a deletion with `--cascade=orphan`.
+    pub adopted: Option<ObjectId>,
+    /// The other objects of the change that refer to it.
+    pub users: Vec<ObjectId>,
+    /// Whether it is a cluster-scoped creation that neither the user nor a Helm release names.
+    pub is_shared: bool,
 }
 
 /// How a change has written an object.
@@ -69,7 +76,7 @@ impl Edited {
     }
 }
 
-/// Reads the objects of a change, which [`Timeline::find_change`] has returned.
+/// Reads the objects of a change, which [`Timeline::read_back_to`] has returned.
 pub async fn read_change(
     inspector: &Inspector,
     timeline: &Timeline,
@@ -83,19 +90,27 @@ pub async fn read_change(
         let before = inspector.view(&edit.when.before.at).await?;
         states.push(State::of_keys(before, vec![edit.key.clone()]));
     }
-    states.iter().for_each(|state| view.learn_from(&state.view));
+    let deleted: HashSet<_> = change.deletions.iter().map(|it| &it.key).collect();
+    // However its deletion was grouped, what existed before the change is not a creation.
+    let earlier = match change.edits.iter().any(|it| it.old.is_none() && !deleted.contains(&it.key))
+    {
+        true => Some(inspector.view(&change.start.before.at).await?),
+        false => None,
+    };
+    states.iter().map(|it| &it.view).chain(&earlier).for_each(|it| view.learn_from(it));
     let Collected { items, mut warnings } = collect(&states)?;
     let mut items: BTreeMap<_, _> = items.into_iter().map(|it| (it.kv.key, it)).collect();
-    let deleted: HashSet<_> = change.deletions.iter().map(|it| &it.key).collect();
     let mut edits = Vec::new();
     for edit in &change.edits {
         let [before, after] = edit.values.as_ref().ok_or(UndeleteError::ChangeTooLarge)?;
         let id = ObjectId::from(&edit.object);
         let to_kv = |value| KeyValue { key: &edit.key, value, ..KeyValue::default() };
-        let (origin, stored) = match (edit.old, items.get(&edit.key[..])) {
+        let old = items.get(&edit.key[..]).filter(|_| deleted.contains(&edit.key)).map(|it| it.kv);
+        let old = old.or_else(|| earlier.as_ref()?.keys().get(&edit.key));
+        let (origin, stored) = match (edit.old, old) {
             (Some(_), _) => (Origin::Updated, to_kv(before)),
-            (None, Some(old)) if deleted.contains(&edit.key) => (Origin::Recreated, old.kv),
-            (None, _) => (Origin::Created, to_kv(after)),
+            (None, Some(old)) => (Origin::Recreated, old),
+            (None, None) => (Origin::Created, to_kv(after)),
         };
         items.insert(&edit.key, Item { kv: stored, id: Some(id.clone()), role: Role::Selected });
         let after = backup::check(&id, view.object(&to_kv(after)));
@@ -111,8 +126,6 @@ pub async fn read_change(
     backup.is_undo = true;
 
     let owned = OwnerIndex::build(&view, view.catalog()?, collected.items.iter());
-    let has_created = edits.iter().any(|(_, origin, _)| *origin == Origin::Created);
-    let users = if has_created { find_users(&view, &backup)? } else { HashMap::new() };
     for (id, origin, after) in edits {
         let Some(position) = backup.position(&id) else { continue };
         let after = after.unwrap_or_else(|cause| {
@@ -124,9 +137,27 @@ pub async fn read_change(
             && after["immutable"] == true
             && backup.objects[position].value["immutable"] != true;
         let origin = if is_frozen { Origin::Recreated } else { origin };
-        let user = users.get(&id).filter(|_| origin == Origin::Created).cloned();
-        backup.edits.insert(id, Edited { after, origin, dependent, user });
+        let mut children = owned.by_owner.get(object::uid(&after)).into_iter().flatten();
+        let adopted = children.find(|kv| kv.create_revision <= change.start.before.revision.0);
+        let adopted = adopted.and_then(|kv| view.locate(kv.key)).map(ObjectId::from);
+        let is_shared = origin == Origin::Created
+            && id.namespace.is_none()
+            && !timeline.is_named()
+            && (change.release.is_none() || Release::of_object(&after).is_none())
+            && !EXTENSION_GROUPS.contains(&id.split_resource().1);
+        let users = Vec::new();
+        backup.edits.insert(id, Edited { after, origin, dependent, adopted, users, is_shared });
     }
+    let (targets, mut uses) = (users::Targets::new(&backup), Vec::new());
+    for (user, edited) in &backup.edits {
+        uses.extend(
+            targets.used_by(user, &edited.after).into_iter().map(|id| (id.clone(), user.clone())),
+        );
+    }
+    for (id, user) in uses {
+        backup.edits.entry(id).and_modify(|it| it.users.push(user));
+    }
+    backup.users = users::find_stored(&view, &backup);
     Ok(backup)
 }
 
@@ -137,41 +168,6 @@ fn has_deleted_claims(view: &View, edit: &Edit) -> Option<bool> {
         |value| view.object(&KeyValue { key: &edit.key, value, ..KeyValue::default() }).ok()?;
     let (before, after) = (decode(&values[0])?, decode(&values[1])?);
     Some(object::would_delete_claims(&ObjectId::from(&edit.object), &after, &before))
-}
-
-/// Finds the workloads and Ingresses outside the change, by the objects that they refer to.
-fn find_users(view: &View, backup: &Backup) -> Result<HashMap<ObjectId, ObjectId>, UndeleteError> {
-    let (catalog, mut users) = (view.catalog()?, HashMap::new());
-    let namespaces: HashSet<_> =
-        backup.objects().iter().filter_map(|it| it.id.namespace.as_deref()).collect();
-    let kinds = USERS.iter().filter_map(|kind| catalog.find(kind).ok());
-    let prefixes =
-        kinds.flat_map(|kind| namespaces.iter().map(|it| catalog.key_prefix(kind, Some(it))));
-    for kv in prefixes.flat_map(|prefix| view.keys().range(&prefix)) {
-        let user = view.locate(kv.key).map(ObjectId::from).filter(|id| backup.get(id).is_none());
-        let (Some(user), Ok(Some(value))) = (user, view.object(&kv)) else { continue };
-        let mut pending = vec![("", &value["spec"])];
-        while let Some((field, value)) = pending.pop() {
-            let resource = match field {
-                "configMap" | "configMapKeyRef" | "configMapRef" => "configmaps",
-                "imagePullSecrets" | "secret" | "secretKeyRef" | "secretName" | "secretRef" => {
-                    object::SECRETS
-                }
-                "service" => SERVICES,
-                "serviceAccountName" => object::ACCOUNTS,
-                _ => "",
-            };
-            if let Some(name) =
-                value.as_str().or(value["name"].as_str()).filter(|_| !resource.is_empty())
-            {
-                users
-                    .insert(ObjectId::new(resource, user.namespace.as_deref(), name), user.clone());
-            }
-            pending.extend(object::list(value).iter().map(|item| (field, item)));
-            pending.extend(value.as_object().into_iter().flatten().map(|(name, it)| (&**name, it)));
-        }
-    }
-    Ok(users)
 }
 
 /// Searches what an object owns in the latest stored state. Pods only own short-lived claims.

@@ -85,7 +85,9 @@ document.addEventListener("pointerdown", (down) => {
     end();
     if (!isDrag(event)) return;
     const [left, right] = range(event).map(timeAt);
-    location.search = `?from=${left}&to=${right}`;
+    const isFilter = ([name]) => ["namespace", "client", "recurring"].includes(name);
+    const filters = String(new URLSearchParams([...address.searchParams].filter(isFilter)));
+    location.assign(`?from=${left}&to=${right}${filters && "&"}${filters}`);
   });
   on("click", (event) => {
     const link = event.target.closest("a[data-history]");

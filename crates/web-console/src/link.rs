@@ -50,17 +50,19 @@ impl Query {
 pub(crate) struct Link {
     path: String,
     query: Query,
+    /// Empty, or with its `#`.
+    fragment: &'static str,
 }
 
 impl Link {
     /// `path` must be encoded already.
     pub(crate) fn new(path: impl Into<String>) -> Self {
-        Self { path: path.into(), query: Query::default() }
+        Self { path: path.into(), query: Query::default(), fragment: "" }
     }
 
     /// The URL of a request, without the token.
     pub(crate) fn of_request(uri: &Uri) -> Self {
-        Self { path: uri.path().to_owned(), query: Query::parse(uri) }.without("token")
+        Self { query: Query::parse(uri), ..Self::new(uri.path()) }.without("token")
     }
 
     pub(crate) fn query(&self) -> &Query {
@@ -74,6 +76,10 @@ impl Link {
             link.query.0.push((name.to_owned(), value));
         }
         link
+    }
+
+    pub(crate) fn with_fragment(self, fragment: &'static str) -> Self {
+        Self { fragment, ..self }
     }
 
     pub(crate) fn without_query(&self) -> Self {
@@ -93,7 +99,13 @@ impl fmt::Display for Link {
             form_urlencoded::Serializer::new(String::new()).extend_pairs(&self.query.0).finish();
         // These are valid in a query, and keep points and keys readable.
         let query = query.replace("%2F", "/").replace("%3A", ":").replace("%40", "@");
-        write!(f, "{}{}{query}", self.path, if query.is_empty() { "" } else { "?" })
+        write!(
+            f,
+            "{}{}{query}{}",
+            self.path,
+            if query.is_empty() { "" } else { "?" },
+            self.fragment
+        )
     }
 }
 

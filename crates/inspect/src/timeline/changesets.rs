@@ -4,8 +4,14 @@
 //! ends, so that an ID keeps its meaning.
 
 mod grouping;
+mod recurring;
+mod separation;
 
-use super::{Deletion, Edit, ObjectName, Occurrence, Timeline, accidents::list_some};
+pub use recurring::Recurring;
+
+use super::{
+    Deletion, Edit, ObjectName, Occurrence, Timeline, accidents::list_some, deletions::is_within,
+};
 use crate::{InspectError, Release};
 use jiff::{SignedDuration, Timestamp};
 use std::{collections::BTreeSet, fmt, str::FromStr};
@@ -15,13 +21,19 @@ use units::Revision;
 const MARGIN: SignedDuration = SignedDuration::from_mins(1);
 
 /// Identifies a change by its first revision, or deletions that were not recorded by their gap.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ChangeId(Revision, Option<Revision>);
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct ChangeId {
+    first: Revision,
+    last: Option<Revision>,
+    /// Tells apart changes that start alike, unless it is 0.
+    part: u32,
+}
 
 impl fmt::Display for ChangeId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", self.0)?;
-        self.1.map_or(Ok(()), |last| write!(f, "..{last}"))
+        write!(f, "{}", self.first)?;
+        self.last.map_or(Ok(()), |last| write!(f, "..{last}"))?;
+        if self.part == 0 { Ok(()) } else { write!(f, "-{}", self.part) }
     }
 }
 
@@ -29,9 +41,10 @@ impl FromStr for ChangeId {
     type Err = std::num::ParseIntError;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let (text, part) = text.split_once('-').unwrap_or((text, "0"));
         let (first, last) = text.split_once("..").unzip();
-        let last = last.map(str::parse).transpose()?;
-        Ok(Self(Revision(first.unwrap_or(text).parse()?), last.map(Revision)))
+        let last = last.map(str::parse).transpose()?.map(Revision);
+        Ok(Self { first: Revision(first.unwrap_or(text).parse()?), last, part: part.parse()? })
     }
 }
 
@@ -58,6 +71,10 @@ pub struct Changeset {
     pub is_start_known: bool,
     /// Whether it may have continued after the latest stored state.
     pub may_continue: bool,
+    /// Whether its client keeps making such changes, in the data that was read.
+    pub is_recurring: bool,
+    /// See [`separation`].
+    bursts: BTreeSet<ChangeId>,
 }
 
 impl Timeline {
@@ -82,25 +99,26 @@ impl Timeline {
         }
     }
 
-    /// Reads back to one change, and returns it with its values.
-    pub async fn find_change(&mut self, id: ChangeId) -> Result<Option<Changeset>, InspectError> {
-        self.scope.keeps_edits_from = Some(id.0);
-        let mut found = None;
-        while id.0 <= self.view().revision() && self.read_previous().await? {
+    /// Reads back to one change, and returns all that were read, latest first. It and the later
+    /// ones have their values.
+    pub async fn read_back_to(&mut self, id: ChangeId) -> Result<Vec<Changeset>, InspectError> {
+        self.scope.keeps_edits_from = Some(id.first);
+        let mut found = Vec::new();
+        while id.first <= self.view().revision() && self.read_previous().await? {
             // The oldest values are the nearest to the change.
             let mut bytes = 0;
             for edit in self.edits.iter_mut().rev() {
                 bytes += edit.bytes();
                 edit.values.take_if(|_| bytes > super::EDIT_BYTES_MAX);
             }
-            if self.coverage.oldest >= id.0 {
+            if self.coverage.oldest >= id.first {
                 continue;
             }
-            found = self.group_changes().into_iter().find(|it| it.id == id);
+            found = self.group_changes();
             let margin = |change: &Changeset| {
                 Some(self.coverage.written.latest?.duration_until(change.start.written.earliest?))
             };
-            if found.as_ref().is_none_or(|it| {
+            if found.iter().find(|it| it.id == id).is_none_or(|it| {
                 it.is_start_known
                     && (it.start.is_in_gap || margin(it).is_some_and(|it| it > MARGIN))
             }) {
@@ -113,11 +131,95 @@ impl Timeline {
     fn group_changes(&self) -> Vec<Changeset> {
         let mut deletions = self.deletions();
         deletions.retain(|it| it.object.is_some());
-        grouping::group(self.edits.iter().rev().cloned().collect(), deletions, self.until())
+        let edits = self.edits.iter().rev().cloned().collect();
+        let mut changes = separation::separate((edits, deletions), &self.undos, self.until());
+        changes.sort_by_cached_key(|it| (it.start.position(), it.latest_time(), it.id));
+        changes.reverse();
+        recurring::mark(&mut changes);
+        for change in &mut changes {
+            let all = change.objects().len();
+            change.edits.retain(|it| it.new.is_match);
+            change.deletions.retain(|it| it.old.is_match);
+            change.omitted = all - change.objects().len();
+        }
+        changes
     }
 }
 
 impl Changeset {
+    /// Both lists are oldest first, and one is not empty.
+    fn new(edits: Vec<Edit>, deletions: Vec<Deletion>) -> Self {
+        let deleted = deletions.first().map(|it| &it.start);
+        let edit = edits
+            .first()
+            .filter(|it| deleted.is_none_or(|start| it.when.position() <= start.position()));
+        let start = edit.map_or_else(|| &deletions[0].start, |it| &it.when).clone();
+        let (first, last) = match edit {
+            Some(_) => (start.revision.unwrap_or(start.after.revision), None),
+            None => (
+                start.before.revision.saturating_add(1),
+                start.is_in_gap.then_some(start.after.revision),
+            ),
+        };
+        let is_tail = |edit: &Edit| edit.old.is_some_and(|old| old.is_pending);
+        Self {
+            id: ChangeId { first, last, part: 0 },
+            author: None,
+            time: start.recorded_time().or_else(|| edits.first()?.time),
+            start,
+            is_start_known: !edits.iter().any(is_tail)
+                && deletions.iter().all(|it| it.is_start_known),
+            edits,
+            deletions,
+            release: None,
+            omitted: 0,
+            may_continue: false,
+            is_recurring: false,
+            bursts: BTreeSet::new(),
+        }
+    }
+
+    /// Adds another change to it. That is returned instead if the two share an object.
+    pub fn absorb(&mut self, mut other: Self) -> Option<Self> {
+        if !self.keys().is_disjoint(&other.keys()) {
+            return Some(other);
+        }
+        if (other.start.position(), other.id) < (self.start.position(), self.id) {
+            std::mem::swap(self, &mut other);
+        }
+        self.author = self.author.take().or(other.author);
+        self.edits.extend(other.edits);
+        self.deletions.extend(other.deletions);
+        self.deletions.sort_by_key(|it| it.start.position());
+        self.bursts.extend(other.bursts);
+        self.omitted += other.omitted;
+        self.is_start_known &= other.is_start_known;
+        self.may_continue |= other.may_continue;
+        None
+    }
+
+    fn keys(&self) -> BTreeSet<&Vec<u8>> {
+        self.edits.iter().map(|it| &it.key).chain(self.deletions.iter().map(|it| &it.key)).collect()
+    }
+
+    /// Finds the other changes that the same command may have made. `all` is latest first, and has
+    /// this change.
+    pub fn find_simultaneous<'a>(&self, all: &'a [Self]) -> Vec<&'a Self> {
+        let is_candidate = |it: &Self| !it.is_recurring && !it.bursts.is_disjoint(&self.bursts);
+        let all =
+            Vec::from_iter(all.iter().rev().filter(|it| it.id == self.id || is_candidate(it)));
+        let mut runs =
+            all.chunk_by(|a, b| a.start.is_in_gap || is_within(&a.start, &b.start, MARGIN));
+        let own = runs.find(|run| run.iter().any(|it| it.id == self.id)).unwrap_or_default();
+        let keys = self.keys();
+        own.iter().copied().filter(|it| !it.is_empty() && it.keys().is_disjoint(&keys)).collect()
+    }
+
+    /// The namespaces of its objects, and `cluster` if any is cluster-scoped.
+    pub fn places(&self) -> BTreeSet<&str> {
+        self.objects().iter().map(|(object, ..)| object.group_name().unwrap_or("cluster")).collect()
+    }
+
     /// Returns true if none of its objects is selected.
     pub fn is_empty(&self) -> bool {
         self.edits.is_empty() && self.deletions.is_empty()
@@ -166,8 +268,7 @@ impl Changeset {
     pub fn describe(&self) -> String {
         let mut objects = self.objects();
         objects.retain(|(object, ..)| self.release.is_none() || object.release().is_none());
-        let places: BTreeSet<_> =
-            objects.iter().map(|(object, ..)| object.group_name().unwrap_or("cluster")).collect();
+        let places = self.places();
         let is_mixed = places.len() > 1 && self.release.is_none();
         let place = match &self.release {
             Some((Release { namespace, name }, [0, last])) => {

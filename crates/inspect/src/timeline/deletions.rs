@@ -4,7 +4,7 @@
 //! CRD, and then deletes the key. Helm does the same with a release, and starts its other operations
 //! with a pending record. Only the state before the first step is complete.
 
-use super::{ChangeKind, KeyChange, ObjectName, Occurrence, Timeline};
+use super::{ChangeKind, KeyChange, ObjectName, Occurrence, Timeline, Version};
 use jiff::SignedDuration;
 use source::PastPoint;
 use std::collections::HashMap;
@@ -50,7 +50,8 @@ pub struct Deletion {
     pub(super) is_repeated: bool,
     /// Whether `helm uninstall` has deleted it.
     pub(super) is_uninstall: bool,
-    pub(super) is_match: bool,
+    /// The version that was deleted.
+    pub(super) old: Version,
 }
 
 /// Deletions that belong to one operation, oldest first. Never empty.
@@ -183,7 +184,7 @@ impl Deletion {
             is_repeated: false,
             is_uninstall: parent.is_none()
                 && cause.is_some_and(|it| it.kind == ChangeKind::Terminating),
-            is_match: old.is_match,
+            old,
         }
     }
 

@@ -3,7 +3,7 @@
 use super::{ObjectName, Occurrence, Version, scope::Scope};
 use crate::{
     FieldChange,
-    content::{Author, LAST_APPLIED, content, find_author, list_content_changes},
+    content::{Author, LAST_APPLIED, content, find_author, has_new_applier, list_content_changes},
     list_field_changes,
 };
 use etcd_schema::KeyValue;
@@ -30,6 +30,8 @@ pub struct Edit {
     pub new: Version,
     /// The first fields that an update has changed. Values are masked and shortened.
     pub fields: Vec<FieldChange>,
+    /// For each of them, its [line diff](FieldChange::diff_lines).
+    pub lines: Vec<Vec<String>>,
     /// The number of further fields.
     pub more_fields: usize,
     /// The stored values before and after, if they were kept. The first is empty for a creation.
@@ -38,6 +40,8 @@ pub struct Edit {
     pub(super) is_exact: bool,
     /// Whether Lifeboat has created it with other content than was last deleted under its name.
     pub(super) is_replacement: bool,
+    /// Whether a server-side apply has only become a joint owner of its fields.
+    pub(super) is_ownership_only: bool,
     pub(super) author: Author,
     /// The API server's time, in whole seconds.
     pub(super) time: Option<Timestamp>,
@@ -53,7 +57,7 @@ impl std::fmt::Debug for Edit {
 }
 
 impl Edit {
-    /// Returns `None` unless a client has changed the object's content. For a creation, the first
+    /// Returns `None` unless a client has changed the object's content or owners. For a creation, the first
     /// value is that of any deleted predecessor.
     pub(super) fn read(
         scope: &Scope,
@@ -76,10 +80,12 @@ impl Edit {
         };
         let before = if old.is_some() { decode(values[0]) } else { Ok(Some(Value::Null)) };
         let (mut author, mut time, mut status) = (Author::Unreadable, None, None);
-        let (mut fields, mut is_replacement) = (Vec::new(), false);
+        let (mut fields, mut is_replacement, mut is_ownership_only) = (Vec::new(), false, false);
         if let (Ok(Some(before)), Ok(Some(after))) = (before, after) {
             let contents = [&before, &after].map(content);
-            if old.is_some() && list_field_changes(&contents[0], &contents[1]).is_empty() {
+            is_ownership_only =
+                old.is_some() && list_field_changes(&contents[0], &contents[1]).is_empty();
+            if is_ownership_only && !has_new_applier(&before, &after) {
                 return None;
             }
             (author, time) = find_author([&before, &after], &contents)?;
@@ -107,6 +113,7 @@ impl Edit {
         }
         let (when, more_fields) = (when(), fields.len().saturating_sub(FIELDS_MAX));
         fields.truncate(FIELDS_MAX);
+        let lines = fields.iter().map(FieldChange::diff_lines).collect();
         fields.iter_mut().flat_map(|it| it.old.iter_mut().chain(&mut it.new)).for_each(shorten);
         let is_kept = scope.keeps_edits_from.is_some_and(|first| when.after.revision >= first);
         let values = [if old.is_some() { values[0] } else { &[] }, values[1]];
@@ -116,10 +123,12 @@ impl Edit {
             old,
             new,
             fields,
+            lines,
             more_fields,
             values: is_kept.then(|| values.map(Arc::from)),
             is_exact: new.number == old.map_or(0, |old| old.number) + 1,
             is_replacement,
+            is_ownership_only,
             when,
             author,
             time,

@@ -5,7 +5,8 @@ use super::{
     names::{CRDS, NAMESPACES, Names, is_built_in},
 };
 use crate::{
-    Filter, InspectError, Inspector, LAST_APPLIED, Release, Selection, View, release::RECORD_PREFIX,
+    Filter, InspectError, Inspector, LAST_APPLIED, Release, Selection, View,
+    content::list_appliers, release::RECORD_PREFIX,
 };
 use etcd_schema::{Crc32c, KeyValue};
 use kube_objects::{Catalog, LookupError, ObjectRef};
@@ -214,7 +215,8 @@ impl Scope {
             bytes: kv.value.len(),
             is_terminating,
             is_routine: is_routine && !is_target,
-            outline: editable.and_then(|object| outline(object, metadata)),
+            outline: editable.and_then(|object| self.outline(kv, object, metadata)),
+            linked_namespace: editable.and_then(|object| self.find_linked_namespace(kv, object)),
             is_editable: editable.is_some(),
             is_pending: Release::is_pending(&decoded),
             is_match: is_for_edits && has_labels && self.matches(kv.key),
@@ -226,6 +228,29 @@ impl Scope {
             has_labels: has_labels || is_for_edits,
             is_unreadable,
         }
+    }
+
+    /// Saves comparing a status update. These kinds have a generation that counts changes of the spec.
+    fn outline(&self, kv: &KeyValue<'_>, object: ObjectRef<'_>, metadata: &Value) -> Option<u32> {
+        let is_counted =
+            object.resource.is_custom || ["apps", "batch"].contains(&&*object.resource.group);
+        let generation = metadata["generation"].as_i64().filter(|_| is_counted)?;
+        let (labels, annotations) = (&metadata["labels"], &metadata["annotations"]);
+        let appliers = list_appliers(&self.view.managers(kv).ok()??).join(",");
+        Some(checksum(format!("{generation}{labels}{annotations}{appliers}").as_bytes()))
+    }
+
+    fn find_linked_namespace(&self, kv: &KeyValue<'_>, object: ObjectRef<'_>) -> Option<u32> {
+        let pointer = match &*object.resource.plural {
+            "apiservices" => "/spec/service",
+            "clusterrolebindings" => "/subjects/0",
+            "persistentvolumes" => "/spec/claimRef",
+            it if it.ends_with("webhookconfigurations") => "/webhooks/0/clientConfig/service",
+            _ => return None,
+        };
+        Some(checksum(
+            self.view.object(kv).ok()??.pointer(pointer)?["namespace"].as_str()?.as_bytes(),
+        ))
     }
 
     pub(super) fn selected_keys(&self) -> impl Iterator<Item = (KeyValue<'_>, Version)> {
@@ -286,16 +311,7 @@ fn is_never_edited(object: ObjectRef<'_>, metadata: &Value) -> bool {
             || annotations["helm.sh/hook"].is_string())
 }
 
-/// Saves decoding a status update. These kinds have a generation that counts changes of the spec.
-fn outline(object: ObjectRef<'_>, metadata: &Value) -> Option<u32> {
-    let generation = metadata["generation"].as_i64()?;
-    let is_counted =
-        object.resource.is_custom || ["apps", "batch"].contains(&&*object.resource.group);
-    let (labels, annotations) = (&metadata["labels"], &metadata["annotations"]);
-    is_counted.then(|| checksum(format!("{generation}{labels}{annotations}").as_bytes()))
-}
-
-fn checksum(bytes: &[u8]) -> u32 {
+pub(super) fn checksum(bytes: &[u8]) -> u32 {
     let mut checksum = Crc32c::default();
     checksum.update(bytes);
     checksum.value()
@@ -339,5 +355,5 @@ pub fn is_routine(object: ObjectRef<'_>, metadata: &Value) -> bool {
         // The API server registers one for each group and version of CRDs.
         || is("apiservices") && labels["kube-aggregator.kubernetes.io/automanaged"].is_string()
         || labels["owner"] == "helm" && labels["status"] == "superseded"
-        || hook.is_some_and(|events| events.contains("-delete") || is("jobs") || is("pods"))
+        || hook.is_some_and(|events| events.contains("-delete") && !events.contains("-upgrade") || is("jobs") || is("pods"))
 }

@@ -1,7 +1,8 @@
 //! Replays one period for the followed keys. Memory follows the number of keys that it changes.
 
 use super::{
-    ChangeKind, EDIT_BYTES_MAX, Edit, Follow, KeyChange, Limit, Occurrence, Version, scope::Scope,
+    ChangeKind, EDIT_BYTES_MAX, Edit, Follow, KeyChange, Limit, Occurrence, UndoRecord, Version,
+    scope::Scope,
 };
 use crate::content::Author;
 use data_dir::TimeBounds;
@@ -18,6 +19,7 @@ pub(super) struct Tracker {
     /// Oldest first.
     pub(super) changes: VecDeque<KeyChange>,
     pub(super) edits: VecDeque<Edit>,
+    pub(super) undos: Vec<(Occurrence, UndoRecord)>,
     edit_bytes: usize,
     /// The values of the changed keys that can be edited.
     values: HashMap<Vec<u8>, Box<[u8]>>,
@@ -42,6 +44,7 @@ impl Tracker {
             scope,
             changes,
             edits,
+            undos: Vec::new(),
             edit_bytes,
             values,
             deleted,
@@ -249,7 +252,7 @@ impl ChangeVisitor for Tracker {
         }
         let (old, new) = (self.get(kv.key), (!is_deletion).then(|| self.scope.describe(&kv)));
         let step = self.step;
-        self.record(kv.key, old, new, kv.value, |period| Occurrence {
+        let when = |period: &Period| Occurrence {
             revision: Some(revision),
             written,
             before: period.point(Revision(revision.0 - 1)),
@@ -257,7 +260,12 @@ impl ChangeVisitor for Tracker {
             is_in_gap: false,
             step,
             previous_snapshot: period.previous_snapshot(revision),
-        });
+        };
+        self.record(kv.key, old, new, kv.value, when);
+        if old.is_none() && self.scope.follow == Follow::Edits {
+            self.undos
+                .extend(UndoRecord::read(&self.scope, &kv).map(|it| (when(&self.period), it)));
+        }
         if new.is_some_and(|new| new.is_editable) {
             self.values.insert(kv.key.to_vec(), kv.value.into());
         } else if let Some(entry) = self.values.remove_entry(kv.key) {

@@ -9,10 +9,11 @@ use crate::{
 use etcd_schema::KeyValue;
 use history::RestorePoint;
 use inspect::{Selection, View};
+use std::{env, path::Path};
 use tokio::sync::OnceCell;
 use undelete::{
     Action, Backup, Plan, Target,
-    api::{Client, dry_run, execute, find_added, find_lost, read_live},
+    api::{Client, dry_run, execute, find_added, find_lost, read_live, record_undo},
 };
 
 /// Words in the API server's errors, and the way out where repeating alone would not help.
@@ -35,6 +36,24 @@ const FAILURE_HINTS: [(&str, &str); 4] = [
     ),
 ];
 
+/// Those of kubeadm, k3s, RKE2 and k0s.
+const ADMIN_KUBECONFIGS: [&str; 4] = [
+    "/etc/kubernetes/admin.conf",
+    "/etc/rancher/k3s/k3s.yaml",
+    "/etc/rancher/rke2/rke2.yaml",
+    "/var/lib/k0s/pki/admin.conf",
+];
+
+/// Returns and reports this control plane's kubeconfig, if kubectl would find no configuration.
+pub(super) fn find_admin_kubeconfig<'a>() -> Option<&'a Path> {
+    let is_set = |name| env::var_os(name).is_some_and(|it| !it.is_empty());
+    let has_own = ["KUBECONFIG", "KUBERNETES_SERVICE_HOST"].into_iter().any(is_set)
+        || env::home_dir().is_some_and(|it| it.join(".kube/config").exists());
+    let file = ADMIN_KUBECONFIGS.into_iter().map(Path::new).find(|it| !has_own && it.exists())?;
+    info_line!("using this host's admin kubeconfig, {}", file.display());
+    Some(file)
+}
+
 impl UndeleteArgs {
     pub(super) fn write_through_api(
         &self,
@@ -44,7 +63,8 @@ impl UndeleteArgs {
         // Loaded on first use, so that plain etcd keys are reported before a missing kubeconfig.
         let client = OnceCell::new();
         let (file, name) = (self.kubeconfig.as_deref(), self.context.as_deref());
-        let connect = || client.get_or_try_init(|| Client::new(file, name));
+        let connect =
+            || client.get_or_try_init(|| Client::new(file.or_else(find_admin_kubeconfig), name));
         let find = async |view: &View, keys: &[KeyValue<'_>]| -> Result<_, Failure> {
             if keys.iter().all(|kv| view.locate(kv.key).is_none()) {
                 return Ok(None);
@@ -91,7 +111,12 @@ pub(super) async fn carry_out(
     if is_unattended {
         check_cluster_is_meant(plan)?;
     }
-    let report = write_until_interrupted(execute(client, backup, plan)).await?;
+    let report = write_until_interrupted(execute(client, backup, plan)).await;
+    if let Err(cause) = record_undo(client, plan).await {
+        let cause = escape_to_one_line(&cause);
+        stderr_line!("warning: cannot record this undo, so it may be listed in parts: {cause}");
+    }
+    let report = report?;
     render::print_warnings(&report.warnings);
     for failure in &report.failures {
         let line = format!("{}: {}", failure.object, failure.cause);
@@ -100,6 +125,7 @@ pub(super) async fn carry_out(
     let text = render::describe_restored(report.restored, plan, &report.warnings, "objects");
     render::print_outcome(context, plan, &report, &text)?;
     if report.failures.is_empty() {
+        render::print_next_steps(plan);
         return render::check_problems(plan);
     }
     let mut help = "fix the causes and repeat the command, which continues this run".to_owned();
@@ -122,9 +148,11 @@ fn check_cluster_is_meant(plan: &Plan) -> Result<(), Failure> {
     let is_doubtful = match is_in_pod {
         true => {
             let overwrites = plan.entries.iter().any(|it| it.action == Action::Replace);
-            plan.is_for_other_cluster() && (overwrites || plan.source.change.is_some())
+            plan.is_for_other_cluster() && overwrites
         }
-        false => plan.may_be_for_other_cluster() && plan.changes() > 0,
+        false => {
+            plan.may_be_for_other_cluster() && (plan.changes() > 0 || plan.source.change.is_some())
+        }
     };
     if !is_doubtful {
         return Ok(());

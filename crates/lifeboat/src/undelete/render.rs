@@ -49,9 +49,17 @@ pub(super) fn print_plan(
     }
     if dry_run {
         hints(plan).iter().for_each(|hint| stderr_line!("help: {hint}"));
+        print_next_steps(plan);
         info_line!("dry run: nothing was changed");
     }
     Ok(())
+}
+
+pub(super) fn print_next_steps(plan: &Plan) {
+    for step in &plan.next_steps {
+        let [cause, command] = [&step.cause, &step.command].map(|it| escape_to_one_line(it));
+        stderr_line!("next: {cause}:\n  {command}");
+    }
 }
 
 pub(super) fn print_warnings(warnings: &[Warning]) {
@@ -374,9 +382,18 @@ fn render_details(entry: &Entry) -> String {
     };
     let [fields, conflicts] = list_fields(&entry.action);
     let fields = fields.iter().filter(|_| !is_helm_record(entry));
-    let fields = fields.map(|it| format!("{}: {} -> {}", it.path, show(&it.old), show(&it.new)));
-    let conflicts = conflicts.iter().map(|FieldChange { path, old, new }| {
-        format!("CONFLICT {path}: stays {}; was {} before the change", show(old), show(new))
+    let with_diff = |it: &FieldChange, title: String, short: String| match it.diff_lines() {
+        lines if lines.is_empty() => vec![short],
+        lines => [title].into_iter().chain(lines.iter().map(|it| format!("  {it}"))).collect(),
+    };
+    let fields = fields.flat_map(|it @ FieldChange { path, old, new }| {
+        with_diff(it, format!("{path}:"), format!("{path}: {} -> {}", show(old), show(new)))
+    });
+    let conflicts = conflicts.iter().flat_map(|it @ FieldChange { path, old, new }| {
+        let line = |old: &str, new: &str| {
+            format!("CONFLICT {path}: stays {old}; was {new} before the change")
+        };
+        with_diff(it, line("(-)", "(+)"), line(&show(old), &show(new)))
     });
     let command = match &entry.action {
         Action::Differs { command: Some(command), .. } => Some(format!("to replace it: {command}")),

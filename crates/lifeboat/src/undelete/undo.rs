@@ -12,10 +12,11 @@ use crate::{
     selection::suggest,
 };
 use advice::quote_bytes;
-use inspect::{ChangeId, Changeset, Follow, InspectError, Selection, Timeline};
+use inspect::{ChangeId, Changeset, Follow, InspectError, Recurring, Selection, Timeline};
 use jiff::{SignedDuration, Timestamp};
 use serde_json::json;
-use std::{ffi::OsString, path::PathBuf};
+use std::{collections::BTreeSet, ffi::OsString, path::PathBuf};
+use undelete::{NextStep, list_some};
 
 const DEFAULT_WINDOW: SignedDuration = SignedDuration::from_hours(24);
 
@@ -35,7 +36,7 @@ const ROWS_MAX: usize = 50;
 #[command(mut_arg("at", |at| at.help("Search back from this point [default: latest]").long_help(None)))]
 #[cfg_attr(not(feature = "operator"), allow(dead_code, reason = "flags of the API client"))]
 pub(crate) struct UndoArgs {
-    /// The change to revert [default: list the changes]
+    /// The change to revert, or several with commas [default: list the changes]
     #[arg(value_name = "ID")]
     id: Option<OsString>,
 
@@ -65,7 +66,9 @@ pub(crate) struct UndoArgs {
 impl UndoArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
         let mut selection = self.selection.to_selection();
-        let id = self.id.as_ref().and_then(|id| id.to_str()?.parse::<ChangeId>().ok());
+        let parse = |text: &OsString| text.to_str()?.split(',').map(|it| it.parse().ok()).collect();
+        let ids: BTreeSet<ChangeId> = self.id.as_ref().and_then(parse).unwrap_or_default();
+        let id = ids.first().copied();
         let help = suggest("`lifeboat undo` lists the changes with their IDs");
         match &self.id {
             // A script with an unset variable must not succeed by listing.
@@ -95,21 +98,31 @@ impl UndoArgs {
                 let changes = timeline.list_changes().await?;
                 return self.list(context, &timeline, &selection, &changes);
             };
-            let Some(change) = timeline.find_change(id).await? else {
+            let all = timeline.read_back_to(id).await?;
+            let find = |id: ChangeId| {
+                let message = match all.iter().find(|it| it.id == id) {
+                    Some(change) if !change.is_empty() => return Ok(change.clone()),
+                    Some(_) => format!("the selection matches no object of change {id}"),
+                    None => format!("no change has the ID {id}"),
+                };
                 report_coverage(timeline.coverage());
-                return Err(Failure::new(Exit::Failed, format!("no change has the ID {id}"), help));
+                Err(Failure::new(Exit::Failed, message, help.clone()))
             };
-            if change.is_empty() {
-                let message = format!("the selection matches no object of change {id}");
-                return Err(Failure::new(
-                    Exit::Failed,
-                    message,
-                    "omit the selection to see them all",
-                ));
+            let mut change = find(id)?;
+            for &id in ids.iter().skip(1) {
+                if change.absorb(find(id)?).is_some() {
+                    let message = format!("change {id} shares an object with an earlier one");
+                    return Err(Failure::new(
+                        Exit::Usage,
+                        message,
+                        "undo them one by one, the latest first",
+                    ));
+                }
             }
+            let others = suggest_others(&change.find_simultaneous(&all), &selection);
             warn_of_unreadable(&timeline);
             let backup = undelete::read_change(&inspector, &timeline, &selection, &change).await?;
-            self.revert(context, &change, backup).await
+            self.revert(context, &change, backup, others).await
         })
     }
 
@@ -120,27 +133,36 @@ impl UndoArgs {
         selection: &Selection,
         changes: &[Changeset],
     ) -> Result<(), Failure> {
-        let target = selection.target.as_ref().map(|it| quote_bytes(it.as_encoded_bytes()));
-        let flags = target.map(|it| format!(" {it}")).unwrap_or_default()
-            + &repeat_flags::<Self>(|flag| flag != "since");
+        let flags = repeat_selection(selection);
         if context.format == Format::Json {
             output::print_lines(changes.iter().map(|change| Ok(render_json(change, &flags))))?;
         } else if changes.is_empty() {
             info_line!("no changes found");
         } else {
-            let to_row = |change: &Changeset| {
+            let to_row = |change: &Changeset, id: String, text: String| {
                 let when = change.time.map(|time| units::ago(time, Timestamp::now()));
-                let cells = [
-                    change.id.to_string(),
-                    when.unwrap_or_else(|| change.start.describe_time()),
-                    change.author.clone().unwrap_or_else(|| "unknown".to_owned()),
-                    change.marks().fold(change.describe(), |text, mark| format!("{text} [{mark}]")),
-                ];
+                let when = when.unwrap_or_else(|| change.start.describe_time());
+                let cells = [&id, &when, change.author.as_deref().unwrap_or("unknown"), &text];
                 Ok(cells.iter().map(|cell| escape_to_one_line(cell).into_owned()).collect())
             };
-            let rows = changes.iter().take(ROWS_MAX).map(to_row);
+            let (folded, single): (Vec<_>, Vec<_>) =
+                changes.iter().partition(|it| it.is_recurring && selection.target.is_none());
+            let folded = Recurring::fold(folded.into_iter());
+            let rows = single.iter().take(ROWS_MAX).map(|it| {
+                let text = it.marks().fold(it.describe(), |text, mark| format!("{text} [{mark}]"));
+                to_row(it, it.id.to_string(), text)
+            });
+            let rows =
+                rows.chain(folded.iter().map(|it| to_row(it.0[0], "-".to_owned(), it.describe())));
             output::print_columns(&["ID", "WHEN", "BY", "WHAT"], rows)?;
-            if let more @ 1.. = changes.len().saturating_sub(ROWS_MAX) {
+            if let Some(first) = folded.first() {
+                let kind = advice::quote(&first.0[0].objects()[0].0.resource);
+                let kind = escape_to_one_line(&kind);
+                info_line!(
+                    "to list recurring changes, name their kind: lifeboat undo {kind}{flags}"
+                );
+            }
+            if let more @ 1.. = single.len().saturating_sub(ROWS_MAX) {
                 info_line!("{more} older changes are not listed; select objects, or pass -w json");
             }
             info_line!("to see the plan for one, and revert it: lifeboat undo ID{flags}");
@@ -159,6 +181,7 @@ impl UndoArgs {
         _: &CommandContext,
         _: &Changeset,
         _: undelete::Backup,
+        _: Option<NextStep>,
     ) -> Result<(), Failure> {
         let message = "this build of lifeboat has no Kubernetes client";
         Err(Failure::new(Exit::Usage, message, "use a build with the default features"))
@@ -170,14 +193,18 @@ impl UndoArgs {
         context: &CommandContext,
         change: &Changeset,
         mut backup: undelete::Backup,
+        others: Option<NextStep>,
     ) -> Result<(), Failure> {
         use super::{ViewArgs, api, render};
         use undelete::api::{Client, dry_run, read_live};
 
-        let kubectl_flags = repeat_flags::<Self>(|flag| ["kubeconfig", "context"].contains(&flag));
+        let admin = self.kubeconfig.is_none().then(api::find_admin_kubeconfig).flatten();
+        let mut kubectl_flags =
+            repeat_flags::<Self>(|flag| ["kubeconfig", "context"].contains(&flag));
+        kubectl_flags.extend(admin.map(|it| format!(" --kubeconfig {}", it.display())));
         let source = undelete::SourcePoint {
             name: format!("by {}", change.author.as_deref().unwrap_or("an unknown client")),
-            change: Some(change.id.to_string()),
+            change: self.id.as_ref().map(|it| it.display().to_string()),
             at: change.start.before.at.to_string(),
             is_since: true,
             flags: repeat_flags::<ViewArgs>(|flag| flag != "at") + &kubectl_flags,
@@ -185,9 +212,11 @@ impl UndoArgs {
             revision: change.start.before.revision,
             time: change.time,
         };
-        let client = Client::new(self.kubeconfig.as_deref(), self.context.as_deref()).await?;
+        let client =
+            Client::new(self.kubeconfig.as_deref().or(admin), self.context.as_deref()).await?;
         let live = read_live(&client, &mut backup).await?;
         let mut plan = undelete::plan(&backup, &live, false, source, client.target());
+        plan.next_steps.extend(others);
         backup.check_decrypted(&plan)?;
         undelete::check_releases(&backup, &live, &plan)?;
         dry_run(&client, (&backup, &live), &mut plan).await?;
@@ -196,13 +225,37 @@ impl UndoArgs {
             return Ok(());
         }
         render::check_selection_is_written(&plan)?;
-        if !self.yes && plan.changes() > 0 {
+        let is_prompted = !self.yes && plan.changes() > 0;
+        if is_prompted {
             crate::confirm::confirm()?;
         }
-        api::carry_out(context, &client, &backup, &plan, self.yes && self.context.is_none())
+        api::carry_out(context, &client, &backup, &plan, !is_prompted && self.context.is_none())
             .await?;
         render::check_nothing_is_left(&plan)
     }
+}
+
+/// The arguments that select the same source, cluster and objects, each after a space.
+fn repeat_selection(selection: &Selection) -> String {
+    let target = selection.target.as_ref().map(|it| quote_bytes(it.as_encoded_bytes()));
+    target.map(|it| format!(" {it}")).unwrap_or_default()
+        + &repeat_flags::<UndoArgs>(|flag| !["since", "yes", "dry-run"].contains(&flag))
+}
+
+fn suggest_others(others: &[&Changeset], selection: &Selection) -> Option<NextStep> {
+    let places = BTreeSet::from_iter(others.iter().flat_map(|it| it.places()));
+    let what = match others {
+        [] => return None,
+        [only] => only.describe(),
+        _ => list_some(&Vec::from_iter(places), 10),
+    };
+    let ids = Vec::from_iter(others.iter().map(|it| it.id.to_string())).join(",");
+    Some(NextStep {
+        cause: format!(
+            "other writes at that time stay ({what}); only if they are part of this mistake"
+        ),
+        command: format!("lifeboat undo {ids}{}", repeat_selection(selection)),
+    })
 }
 
 fn warn_of_unreadable(timeline: &Timeline) {
@@ -237,6 +290,7 @@ fn render_json(change: &Changeset, flags: &str) -> String {
     document["time"] = json!(change.time);
     document["author"] = json!(change.author);
     document["exact"] = (change.count_inexact() == 0).into();
+    document["recurring"] = change.is_recurring.into();
     document["objects"] = objects.collect();
     document["undo"] = format!("lifeboat undo {}{flags}", change.id).into();
     output::to_json_line(&document)

@@ -1,12 +1,18 @@
 //! Requests for objects of any kind, as JSON.
 
-use std::{fmt::Write as _, path::Path, time::Duration};
+use std::{
+    fmt::Write as _,
+    path::Path,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
 
 use etcd_schema::go_json;
 use http::{
     HeaderMap, Method, Request,
     header::{ACCEPT, CONTENT_TYPE, WARNING},
 };
+use inspect::UndoRecord;
 use kube::{
     client::Body,
     config::{Config, Kubeconfig, KubeconfigError},
@@ -51,6 +57,10 @@ impl StepError {
         matches!(self, Self::Status { message, .. } if message.contains(words))
     }
 
+    pub(super) fn into_text(self) -> String {
+        self.into_cause().unwrap_or_else(|error| error.to_string())
+    }
+
     /// The message of a failure that concerns one object, or else the fatal error.
     pub(super) fn into_cause(self) -> Result<String, UndeleteError> {
         match self {
@@ -64,11 +74,12 @@ impl StepError {
 #[derive(Clone)]
 pub struct Client {
     kube: kube::Client,
-    server: String,
+    pub(super) server: String,
     context: Option<String>,
     /// Whether the server only checks writes.
     pub(super) is_dry_run: bool,
     accept: &'static str,
+    writes: Arc<Mutex<UndoRecord>>,
 }
 
 impl std::fmt::Debug for Client {
@@ -123,11 +134,16 @@ impl Client {
         let kube = kube::Client::try_from(config)
             .map_err(|error| UndeleteError::Kubeconfig(error.to_string()))?;
         let server = server.trim_end_matches('/').to_owned();
-        Ok(Self { kube, server, context, is_dry_run: false, accept: JSON })
+        Ok(Self { kube, server, context, is_dry_run: false, accept: JSON, writes: Arc::default() })
     }
 
     pub(super) fn for_dry_run(&self) -> Self {
-        Self { is_dry_run: true, ..self.clone() }
+        Self { is_dry_run: true, writes: Arc::default(), ..self.clone() }
+    }
+
+    /// What it has written so far.
+    pub(super) fn writes(&self) -> MutexGuard<'_, UndoRecord> {
+        self.writes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns a client that lists only the metadata of objects.
@@ -158,13 +174,14 @@ impl Client {
             Some(patch) => self.write(Method::PATCH, path, patch).await,
             None => self.get(path).await.map(Option::unwrap_or_default),
         };
-        result.map_err(|error| error.into_cause().unwrap_or_else(|error| error.to_string()))
+        result.map_err(StepError::into_text)
     }
 
     /// Creates an object in a collection, and returns the server's warnings.
     pub(super) async fn create(&self, path: &str, body: &Value) -> Result<Vec<String>, StepError> {
         let (path, body) = (self.add_query(path), self.encode(body).await?);
-        let (_, headers) = self.exchange(Method::POST, &path, body).await?;
+        let (created, headers) = self.exchange(Method::POST, &path, body).await?;
+        self.writes().written.extend(read_version(&created));
         // Each has the form `299 - "TEXT"`.
         let warnings = headers.get_all(WARNING).iter().filter_map(|header| {
             let (_, quoted) = header.to_str().ok()?.split_once('"')?;
@@ -175,8 +192,14 @@ impl Client {
 
     /// Sends a PUT, a DELETE or a JSON merge PATCH, and returns the resulting object.
     async fn write(&self, method: Method, path: &str, body: &Value) -> Result<Value, StepError> {
-        let body = self.encode(body).await?;
-        self.send(method, &self.add_query(path), body).await
+        let result =
+            self.send(method.clone(), &self.add_query(path), self.encode(body).await?).await?;
+        let [old, new] = [body, &result].map(read_version);
+        match method {
+            Method::DELETE => self.writes().deleted.extend(old),
+            _ => self.writes().written.extend(new.filter(|_| new != old)),
+        }
+        Ok(result)
     }
 
     /// Encodes exactly as the server does. It stores a ControllerRevision's `data` as it is sent,
@@ -259,6 +282,10 @@ impl Client {
         };
         Err(StepError::Fatal(UndeleteError::Unreachable { server, cause }))
     }
+}
+
+fn read_version(object: &Value) -> Option<i64> {
+    text(&object["metadata"]["resourceVersion"]).parse().ok()
 }
 
 fn describe_kubeconfig_error(error: KubeconfigError) -> UndeleteError {

@@ -9,6 +9,7 @@ use super::client::{Client, StepError};
 use crate::{
     backup::Object,
     object::{self, MANAGER, UNFINISHED_ANNOTATION, list, text},
+    undo::{Edited, ownership},
 };
 
 /// An owner's uid in the backup, and the reference with its live uid.
@@ -73,48 +74,35 @@ pub(super) async fn restore_managed_fields(
     let remapped =
         owners.iter().fold(stored, |json, (old, new)| json.replace(old, text(&new["uid"])));
     let original: Value = serde_json::from_str(&remapped).unwrap_or_default();
-    replace_own_entry(client, path, |_| list(&original).to_vec()).await
+    let entries = |live: &Value| {
+        object::is_unfinished(live)
+            .then(|| merge_entries(list(&original), list(&live["metadata"]["managedFields"])))
+    };
+    replace_entries(client, path, entries).await
 }
 
-/// Like [`restore_managed_fields`], for only the fields that an undo has written.
+/// Like [`restore_managed_fields`], for only the fields that a change and its undo have taken.
 pub(super) async fn return_fields(
     client: &Client,
-    it: &Object,
+    (it, edited): (&Object, &Edited),
     path: &str,
 ) -> Result<Value, StepError> {
-    let originals = |live: &Value| {
-        let own =
-            list(&live["metadata"]["managedFields"]).iter().find(|it| it["manager"] == MANAGER);
-        let narrow = |entry: &Value| {
-            let mut entry = entry.clone();
-            entry["fieldsV1"] = intersect(&entry["fieldsV1"], &own?["fieldsV1"])?;
-            Some(entry)
-        };
-        list(&it.value["metadata"]["managedFields"]).iter().filter_map(narrow).collect()
+    let versions = [&it.value, &edited.after];
+    let entries = |live: &Value| {
+        let [returned, kept] = ownership::reassign(versions, live);
+        (object::is_unfinished(live) || ownership::find_new_owner(versions, live).is_some())
+            .then(|| merge_entries(&returned, &kept))
     };
-    replace_own_entry(client, path, originals).await
+    replace_entries(client, path, entries).await
 }
 
-/// The fields that two sets share. An empty map is a field without members, like the member `.`.
-fn intersect(a: &Value, b: &Value) -> Option<Value> {
-    let (a, b) = (a.as_object()?, b.as_object()?);
-    let shared =
-        a.iter().filter_map(|(name, set)| Some((name.clone(), intersect(set, b.get(name)?)?)));
-    let shared: serde_json::Map<_, _> = shared.collect();
-    let has_itself = [a, b].iter().all(|set| set.is_empty() || set.contains_key("."));
-    (has_itself || !shared.is_empty()).then(|| shared.into())
-}
-
-async fn replace_own_entry(
+async fn replace_entries(
     client: &Client,
     path: &str,
-    originals: impl Fn(&Value) -> Vec<Value>,
+    entries: impl Fn(&Value) -> Option<Vec<Value>>,
 ) -> Result<Value, StepError> {
     let change = |live: &Value| {
-        if !object::is_unfinished(live) {
-            return Ok(None);
-        }
-        let mut entries = merge_entries(&originals(live), list(&live["metadata"]["managedFields"]));
+        let Some(mut entries) = entries(live) else { return Ok(None) };
         if entries.is_empty() {
             // An empty list would leave the field unchanged.
             entries.push(json!({}));

@@ -15,9 +15,21 @@ use crate::{
     object::{self, ADMISSION_GROUP, SERVICES, list, text},
     plan::{ObjectId, Warning},
     planner::Live,
+    undo::users::Targets,
 };
 
 const CONCURRENT_READS: usize = 8;
+
+/// The resources whose references are read from the cluster, because the stored state may be old.
+const LIVE_USERS: [(&str, &str); 7] = [
+    ("cronjobs.batch", "batch/v1"),
+    ("daemonsets.apps", "apps/v1"),
+    ("deployments.apps", "apps/v1"),
+    ("ingresses.networking.k8s.io", "networking.k8s.io/v1"),
+    (object::JOBS, "batch/v1"),
+    (object::PODS, "v1"),
+    (object::STATEFUL_SETS, "apps/v1"),
+];
 
 /// Looks up the backup's objects, their owners and their claims in the cluster. Objects return to
 /// their stored version if the server is too old for the version that they were converted to.
@@ -25,6 +37,11 @@ pub async fn read_live(client: &Client, backup: &mut Backup) -> Result<Live, Und
     let mut live = read_objects(client, backup).await?;
     let system = optional(client.get("/api/v1/namespaces/kube-system").await)?;
     live.cluster_uid = system.map(|namespace| object::uid(&namespace).to_owned());
+    let uids = backup.cluster_uid.as_ref().zip(live.cluster_uid.as_ref());
+    if backup.is_undo && uids.is_some_and(|(stored, live)| stored != live) {
+        return Err(UndeleteError::OtherCluster(client.server.clone()));
+    }
+    refresh_users(client, backup).await?;
     let is_missing = |id: &ObjectId| {
         (id.resource == SERVICES || id.split_resource().1 == "apps")
             && !live.objects.contains_key(id)
@@ -48,10 +65,12 @@ pub async fn read_live(client: &Client, backup: &mut Backup) -> Result<Live, Und
     for namespace in custom.map(|it| it.id.namespace.as_deref()).collect::<BTreeSet<_>>() {
         for (resource, version) in [(object::CLAIMS, "v1"), (object::STATEFUL_SETS, "apps/v1")] {
             let place = ObjectId::new(resource, namespace, "");
-            let listed = list_metadata(client, version, &place).await?.unwrap_or_else(|cause| {
-                live.unlisted.entry(place.namespace).or_insert(cause);
-                Vec::new()
-            });
+            let listed = list_objects(&client.for_metadata(), version, &place)
+                .await?
+                .unwrap_or_else(|cause| {
+                    live.unlisted.entry(place.namespace).or_insert(cause);
+                    Vec::new()
+                });
             for (id, it) in listed {
                 let uids = object::owners(&it).iter().map(|owner| text(&owner["uid"]).to_owned());
                 live.owners_of_data.extend(uids.map(|uid| (uid, id.clone())));
@@ -61,14 +80,31 @@ pub async fn read_live(client: &Client, backup: &mut Backup) -> Result<Live, Und
     Ok(live)
 }
 
+/// The stored users stay where a resource cannot be listed.
+async fn refresh_users(client: &Client, backup: &mut Backup) -> Result<(), UndeleteError> {
+    let mut users = std::mem::take(&mut backup.users);
+    let targets = Targets::new(backup);
+    for namespace in
+        BTreeSet::from_iter(backup.edits.keys().filter_map(|id| id.namespace.as_deref()))
+    {
+        for (resource, version) in LIVE_USERS {
+            let place = ObjectId::new(resource, Some(namespace), "");
+            let Ok(listed) = list_objects(client, version, &place).await? else { continue };
+            users.retain(|id, _| id.resource != resource || id.namespace != place.namespace);
+            users.extend(listed.into_iter().filter(|(id, it)| targets.is_user(id, it)));
+        }
+    }
+    backup.users = users;
+    Ok(())
+}
+
 /// Lists the collection of an ID without a name. The inner error is why the server rejected that.
-async fn list_metadata(
+async fn list_objects(
     client: &Client,
     api_version: &str,
     place: &ObjectId,
 ) -> Result<Result<Vec<(ObjectId, Value)>, String>, UndeleteError> {
-    let (client, path) = (client.for_metadata(), collection_path(api_version, place));
-    let found = match client.get(&path).await {
+    let found = match client.get(&collection_path(api_version, place)).await {
         Ok(found) => found.unwrap_or_default(),
         Err(error) => return error.into_cause().map(Err),
     };
@@ -110,11 +146,12 @@ pub async fn find_added(
             (None, name) => name != object::PODS || !filter.resources.is_empty(),
         };
         let Some(version) = api_version_of(resource).filter(|_| is_wanted) else { continue };
-        let listed = list_metadata(client, &version, &place).await?.unwrap_or_else(|cause| {
-            resources.push(place.resource);
-            first_cause.get_or_insert(cause);
-            Vec::new()
-        });
+        let listed =
+            list_objects(&client.for_metadata(), &version, &place).await?.unwrap_or_else(|cause| {
+                resources.push(place.resource);
+                first_cause.get_or_insert(cause);
+                Vec::new()
+            });
         for (id, it) in listed {
             let key = catalog.key(resource, id.namespace.as_deref(), &id.name);
             let is_new = view.keys().get(&key).is_none()

@@ -3,23 +3,27 @@
 use std::time::Duration;
 
 use http::Method;
-use inspect::{FieldChange, is_edited};
+use inspect::{FieldChange, UndoRecord, is_edited};
 use serde_json::{Value, json};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::{
-    client::{Client, StepError, object_path},
+    client::{Client, StepError, collection_path, object_path},
     execute::{POLL_INTERVAL, hide_secret_values},
     finish,
 };
 use crate::{
     backup::Object,
     list_some, object,
+    plan::{ObjectId, Plan},
     undo::{Edited, judge::find_danger},
 };
 
 /// How long the finalizers of an object may take before it is recreated.
 const DELETION_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The record is also written after an interruption, which must not hang.
+const RECORD_TIMEOUT: Duration = Duration::from_secs(10);
 
 fn changed_since_the_plan() -> StepError {
     StepError::Refused("it has changed since the plan".into())
@@ -54,7 +58,7 @@ pub(super) async fn revert(
         other => other?,
     };
     if !client.is_dry_run {
-        finish::return_fields(client, it, &path).await?;
+        finish::return_fields(client, (it, edited), &path).await?;
     }
     let left = edited.revert(it, &result);
     let new = left.conflicts.iter().filter(|new| conflicts.iter().all(|it| it.path != new.path));
@@ -82,7 +86,7 @@ pub(super) async fn delete(
         // With a body, the server ignores `dryRun` in the query.
         Ok(Some(json!({
             "preconditions": {"uid": uid, "resourceVersion": version},
-            "propagationPolicy": "Background",
+            "propagationPolicy": if edited.adopted.is_some() { "Orphan" } else { "Background" },
             "dryRun": Vec::from_iter(client.is_dry_run.then_some("All")),
         })))
     };
@@ -102,4 +106,24 @@ pub(super) async fn wait_until_gone(client: &Client, it: &Object) -> Result<(), 
         sleep(POLL_INTERVAL).await;
     }
     Ok(())
+}
+
+/// Creates the Event that records what the client has written for an undo, if anything.
+pub async fn record_undo(client: &Client, plan: &Plan) -> Result<(), String> {
+    let record = client.writes().clone();
+    let has_written = record.written.len() + record.deleted.len() > 0;
+    let Some(change) = plan.source.change.as_ref().filter(|_| has_written) else { return Ok(()) };
+    let mut written = plan.entries.iter().filter(|it| it.action.writes());
+    let namespace =
+        written.find_map(|it| it.object.as_ref()?.namespace.as_deref()).unwrap_or("default");
+    let annotations = json!({UndoRecord::ANNOTATION: json!(record).to_string()});
+    let event = json!({
+        "metadata": {"generateName": UndoRecord::NAME_PREFIX, "annotations": annotations},
+        "involvedObject": {"kind": "Namespace", "name": namespace, "namespace": namespace},
+        "type": "Normal", "reason": "Undo", "message": format!("Ran lifeboat undo {change}"),
+        "lastTimestamp": format!("{:.0}", jiff::Timestamp::now()),
+    });
+    let path = collection_path("v1", &ObjectId::new("events", Some(namespace), ""));
+    let result = timeout(RECORD_TIMEOUT, client.create(&path, &event)).await;
+    result.map_err(|_| "no response")?.map(drop).map_err(StepError::into_text)
 }

@@ -1,9 +1,9 @@
 //! Decides what happens to the objects that a change has created or updated.
 
-use inspect::{Release, is_edited, list_content_changes};
+use inspect::{FieldChange, Release, is_edited, list_content_changes};
 use serde_json::Value;
 
-use super::{Edited, Origin};
+use super::{Edited, Origin, ownership::find_new_owner};
 use crate::{
     backup::{Backup, Object},
     error::UndeleteError,
@@ -35,14 +35,19 @@ pub(crate) fn judge(
         (Origin::Updated, None) => Action::Skip(SkipReason::DeletedSince),
         (Origin::Created, None) => Action::Undone,
         (Origin::Created, Some(existing)) => match find_obstacle(it, edited, existing, live) {
-            Some(cause) => Action::Keep { cause, command: format_deletion(it, source) },
+            Some(cause) => keep(it, cause, source),
             None => Action::Delete,
         },
         (_, Some(existing)) => {
             let reverted = edited.revert(it, existing);
-            let (fields, conflicts) = (reverted.fields, reverted.conflicts);
-            match find_danger(it, &reverted.value, existing) {
-                Some(reason) if !fields.is_empty() => Action::Skip(reason),
+            let (mut fields, conflicts) = (reverted.fields, reverted.conflicts);
+            let danger = find_danger(it, &reverted.value, existing).filter(|_| !fields.is_empty());
+            let old = find_new_owner([&it.value, &edited.after], existing);
+            if fields.is_empty() && old.is_some() {
+                fields.push(FieldChange { path: "metadata.managedFields".into(), old, new: None });
+            }
+            match danger {
+                Some(reason) => Action::Skip(reason),
                 _ if !fields.is_empty() || object::is_unfinished(existing) => {
                     Action::Revert { fields, conflicts }
                 }
@@ -74,6 +79,9 @@ pub(crate) fn find_obstacle(
 ) -> Option<String> {
     let policy = &existing["spec"]["persistentVolumeClaimRetentionPolicy"];
     let dependent = edited.dependent.as_ref().or(live.owners_of_data.get(object::uid(existing)));
+    // A recreated object adopts them again.
+    let dependent =
+        dependent.or(edited.adopted.as_ref().filter(|_| edited.origin == Origin::Created));
     let has_finalizers = !object::list(&existing["metadata"]["finalizers"]).is_empty();
     Some(match it.id.resource.as_str() {
         _ if object::uid(existing) != object::uid(&edited.after) => {
@@ -90,10 +98,10 @@ pub(crate) fn find_obstacle(
             let paths: Vec<_> = fields.into_iter().map(|field| field.path).collect();
             format!("it was changed since ({})", crate::list_some(&paths, 5))
         }
-        _ => match (dependent, &edited.user) {
-            (Some(dependent), _) => format!("deleting it also deletes {dependent}"),
-            (None, Some(user)) => format!("{user} uses it"),
-            (None, None) => {
+        _ => match dependent {
+            Some(dependent) => format!("deleting it also deletes {dependent}"),
+            None if edited.is_shared => "it is cluster-scoped, so others may rely on it".to_owned(),
+            None => {
                 let cause = live.unlisted.get(&it.id.namespace).filter(|_| it.is_custom)?;
                 format!("cannot check whether it owns claims or StatefulSets: {cause}")
             }
@@ -101,10 +109,10 @@ pub(crate) fn find_obstacle(
     })
 }
 
-fn format_deletion(it: &Object, source: &SourcePoint) -> String {
+pub(super) fn keep(it: &Object, cause: String, source: &SourcePoint) -> Action {
     // kubectl would wait for a volume until its claim is deleted too.
     let wait = if it.id.resource == VOLUMES { " --wait=false" } else { "" };
-    format!("kubectl delete {}{wait}{}", it.id.to_arguments(), source.kubectl_flags)
+    Action::Keep { cause, command: source.kubectl("delete", &it.id) + wait }
 }
 
 /// Fails if the plan cannot return the records of a Helm release to their earlier state. Helm

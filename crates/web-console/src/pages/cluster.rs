@@ -98,7 +98,7 @@ pub(super) async fn show(scope: &Scope) -> Result<Page, PageError> {
         span.muted.small.period { (window.render()) }
     };
     let charts = html! {
-        (timeline::render(scope, &data, window, &keys, &falls))
+        (timeline::render(scope, &data, window, &keys, &falls, changes.as_ref()))
         @if let Some(note) = describe_counts(scope, &counts) { div.legend { span { (note) } } }
     };
     let body = html! {
@@ -106,7 +106,7 @@ pub(super) async fn show(scope: &Scope) -> Result<Page, PageError> {
         @if let Some(fall) = &recent { (render_fall(scope, fall, undo.as_ref())) }
         (findings)
         (render_figures(&data))
-        (ui::card(title, window.render_controls(&scope.link(""), &scope.url), charts))
+        (ui::card(title, window.render_controls(&Changes::link_with_filters(scope), &scope.url), charts))
         @for fall in others.iter().take(FALL_NOTICES_MAX) { (render_fall(scope, fall, None)) }
         @if let Some(changes) = &changes { (changes.render(scope)) }
         (render_backups(scope, &data, window)?)

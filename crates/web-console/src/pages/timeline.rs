@@ -3,6 +3,7 @@
 use super::{
     chart::{Chart, Event},
     cluster::{ClusterData, judge_backup},
+    inside::Changes,
     key_counts::Sample,
     window::Window,
 };
@@ -24,8 +25,10 @@ pub(super) fn render(
     window: Window,
     keys: &[Sample],
     falls: &[(&Sample, &Sample)],
+    changes: Option<&Changes>,
 ) -> Markup {
-    let (chart, point) = (Chart { window, page: scope.link("") }, scope.link("point"));
+    let (chart, point) =
+        (Chart { window, page: Changes::link_with_filters(scope) }, scope.link("point"));
     let backups = data.listing.backups.iter().map(|backup| {
         let (tone, state) = judge_backup(backup);
         Event {
@@ -64,6 +67,9 @@ pub(super) fn render(
         (chart.lane("Backups", chart.events("backup", backups)))
         (render_history(scope, data, &chart))
         @if !data.history.marks.is_empty() { (chart.lane("Marks", chart.events("mark", marks))) }
+        @if let Some(changes) = changes {
+            (chart.lane("Changes", chart.events("change", changes.list_events(scope).into_iter())))
+        }
         (chart.lane("Drills", chart.events("drill", drills)))
         (chart.graph("Keys", &keys, ui::count, bands))
         (chart.graph("Backup size", &sizes, humanize_bytes, html! {}))
@@ -77,7 +83,7 @@ pub(super) fn render(
 fn render_legend() -> Markup {
     html! {
         div.legend {
-            span.key { "Backup" }
+            span.key { "Backup, change" }
             span.key.good { "Restorable history, passed drill" }
             span.key.mark { "Mark" }
             span.key.warning { "Gap, not verified" }

@@ -5,12 +5,12 @@
 //! | edits | one client wrote them without a pause, each to another object |
 //! | an edit without an author | a tool writes to its namespace without a pause |
 //! | a Helm operation | they concern its release while its record is pending |
-//! | a deletion and a creation | they have the same name, and no pause between them |
+//! | a deletion and a creation | they have the same name, and no pause or one Helm operation |
 //! | a deletion and an apply | it follows without a pause, in the same namespace or application |
 //! | a namespace or CRD, and its contents | always |
 //! | other deletions | [`group_deletions`] groups them |
 
-use super::{ChangeId, Changeset};
+use super::Changeset;
 use crate::{
     Release,
     content::Author,
@@ -18,13 +18,14 @@ use crate::{
         Deletion, DeletionGroup, Edit, ObjectName, Occurrence,
         deletions::{HELM_PAUSE_MAX, PAUSE_MAX, is_within},
         group_deletions,
+        scope::checksum,
     },
 };
 use jiff::{SignedDuration, Timestamp};
 use std::collections::{BTreeMap, HashMap};
 
 /// A longer pause between two writes of a client separates two commands.
-const WRITE_PAUSE_MAX: SignedDuration = SignedDuration::from_secs(3);
+pub(super) const WRITE_PAUSE_MAX: SignedDuration = SignedDuration::from_secs(3);
 
 /// The clients that delete what their manifests no longer have.
 const PRUNING_CLIENTS: [&str; 3] = ["kubectl apply", "argocd-controller", "kustomize-controller"];
@@ -49,7 +50,7 @@ struct Operation {
     is_pending: bool,
 }
 
-/// Returns the changes, latest first. The stored states end at `until`.
+/// Returns the changes, in any order. The stored states end at `until`.
 pub(super) fn group(
     mut edits: Vec<Edit>,
     deletions: Vec<Deletion>,
@@ -64,14 +65,19 @@ pub(super) fn group(
     let mut last_edits = HashMap::<Vec<u8>, (usize, usize)>::new();
     for edit in edits {
         open.retain(|&at| groups[at].is_open_for(&edit));
-        let is_operation = |at: &usize| groups[*at].operation.is_some();
+        // A hook does not name its release, and several operations can be pending.
+        let rank = |at: &usize| {
+            let Release { namespace, name } = &groups[*at].operation.as_ref()?.release;
+            let has_label = edit.new.application == Some(checksum(name.as_bytes()));
+            Some((edit.object.namespace.as_ref() == Some(namespace), has_label))
+        };
         // An undo does not write an object that somebody else has edited since its start.
         let (writer, started) = last_edits.entry(edit.key.clone()).or_default();
         let has_ended =
             |at: usize| at != *writer && at < *started && groups[at].author.is_lifeboat();
         let accepting =
             open.iter().copied().filter(|&at| !has_ended(at) && groups[at].accepts(&edit));
-        let found = accepting.max_by_key(is_operation);
+        let found = accepting.max_by_key(rank);
         (*writer, *started) = (found.unwrap_or(groups.len()), groups.len());
         if let Some(at) = found {
             groups[at].add(edit);
@@ -91,44 +97,27 @@ pub(super) fn group(
         others.into_iter().partition(|it| it.is_uninstall && !it.start.is_in_gap);
     let uninstalls = uninstalled.chunk_by(|a, b| a.start.position() == b.start.position());
     let uninstalls = uninstalls.map(|own| DeletionGroup(own.to_vec()));
-    changes.extend(uninstalls.chain(group_deletions(others)).map(|group| {
-        let (start, is_start_known) = (group.start().clone(), group.is_start_known());
-        Changeset {
-            id: identify_deletion(&start),
-            author: group.0.iter().all(|it| it.is_uninstall).then(|| "helm uninstall".to_owned()),
-            time: start.recorded_time(),
-            start,
-            may_continue: group.0.iter().any(|it| is_recent(&it.start, WRITE_PAUSE_MAX)),
-            edits: Vec::new(),
-            deletions: group.0,
-            release: None,
-            omitted: 0,
-            is_start_known,
-        }
+    changes.extend(uninstalls.chain(group_deletions(others)).map(|group| Changeset {
+        author: group.0.iter().all(|it| it.is_uninstall).then(|| "helm uninstall".to_owned()),
+        may_continue: group.0.iter().any(|it| is_recent(&it.start, WRITE_PAUSE_MAX)),
+        ..Changeset::new(Vec::new(), group.0)
     }));
-    for change in &mut changes {
-        let all = change.objects().len();
-        change.edits.retain(|it| it.new.is_match);
-        change.deletions.retain(|it| it.is_match);
-        change.omitted = all - change.objects().len();
-    }
-    changes.sort_by_cached_key(|it| (it.start.position(), it.latest_time(), it.id.0));
-    changes.reverse();
     changes
-}
-
-fn identify_deletion(start: &Occurrence) -> ChangeId {
-    let last = start.is_in_gap.then_some(start.after.revision);
-    ChangeId(start.before.revision.saturating_add(1), last)
 }
 
 /// Adds each deletion to the group that it belongs to, and returns the others.
 fn add_deletions(groups: &mut [Group], deletions: Vec<Deletion>) -> Vec<Deletion> {
     let (mut operations, mut creations, mut pruning) =
         (BTreeMap::new(), HashMap::new(), Vec::new());
+    let mut hooks = HashMap::<Vec<u8>, Vec<_>>::new();
     for (at, group) in groups.iter().enumerate() {
         if let Some(operation) = &group.operation {
             operations.insert((group.start().position(), operation.checksum), at);
+            for edit in group.edits.iter().filter(|it| it.old.is_none() && it.new.release.is_none())
+            {
+                let span = group.start().position()..=edit.when.position();
+                hooks.entry(edit.key.clone()).or_default().push((span, at));
+            }
             continue;
         }
         if group.author.is_lifeboat() || PRUNING_CLIENTS.contains(&group.author.name()) {
@@ -149,6 +138,9 @@ fn add_deletions(groups: &mut [Group], deletions: Vec<Deletion>) -> Vec<Deletion
             let max = if groups[*at].author.is_lifeboat() { WRITE_PAUSE_MAX } else { PAUSE_MAX };
             (end.position() == when.position() || is_within(end, when, max)).then_some(*at)
         };
+        let hook = || {
+            Some(hooks.get(&deletion.key)?.iter().find(|it| it.0.contains(&start.position()))?.1)
+        };
         let pruning = || {
             let next =
                 pruning.partition_point(|&it| groups[it].start().position() < start.position());
@@ -160,7 +152,7 @@ fn add_deletions(groups: &mut [Group], deletions: Vec<Deletion>) -> Vec<Deletion
         let operation = operations.get(&(start.position(), deletion.release)).copied();
         let found = match &deletion.parent {
             Some(parent) => containers.get(&name_of(parent)).copied().flatten(),
-            None if is_single => operation.or_else(recreating).or_else(pruning),
+            None if is_single => operation.or_else(hook).or_else(recreating).or_else(pruning),
             None => operation,
         };
         containers.extend(container.map(|it| (name_of(it), found)));
@@ -299,7 +291,7 @@ impl Group {
         }
     }
 
-    /// A prune follows its apply. An undo deletes both before and after its other writes.
+    /// A prune follows its apply. An undo without a record has deleted before or after its writes.
     fn has_pruned(&self, deletion: &Deletion) -> bool {
         let is_related = |edit: &Edit| {
             deletion.object.as_ref().is_some_and(|it| it.namespace == edit.object.namespace)
@@ -313,28 +305,15 @@ impl Group {
     }
 
     fn finish(self, is_recent: impl Fn(&Occurrence, SignedDuration) -> bool) -> Changeset {
-        let first = &self.edits[0];
-        let deleted = self.deletions.first().map(|it| &it.start);
-        let deleted = deleted.filter(|start| start.position() < first.when.position());
-        let start = deleted.unwrap_or(&first.when);
-        let own_id = ChangeId(first.when.revision.unwrap_or(first.when.after.revision), None);
-        let is_tail = |edit: &Edit| edit.old.is_some_and(|old| old.is_pending);
         let author = self.operation.as_ref().map_or(self.author.name(), |it| &it.author);
         Changeset {
-            id: deleted.map_or(own_id, identify_deletion),
             author: (!author.is_empty()).then(|| author.to_owned()),
-            time: start.recorded_time().or(first.time),
-            start: start.clone(),
-            omitted: 0,
-            is_start_known: !self.edits.iter().any(is_tail)
-                && self.deletions.iter().all(|it| it.is_start_known),
             may_continue: match &self.operation {
                 Some(operation) => operation.is_pending,
                 None => is_recent(&self.last.0, WRITE_PAUSE_MAX),
             },
             release: self.operation.map(|it| (it.release, it.revisions)),
-            edits: self.edits,
-            deletions: self.deletions,
+            ..Changeset::new(self.edits, self.deletions)
         }
     }
 }

@@ -52,6 +52,11 @@ pub async fn dry_run(
             && run.try_creation(it).await.is_err_and(|it| it.has_code(409))
         {
             entry.action = Action::Recreate;
+            if it.value["spec"]["template"].is_object()
+                && edited.is_some_and(|it| it.adopted.is_none())
+            {
+                plan.warnings.push(Warning::PodsReplaced { object: it.id.clone() });
+            }
         } else {
             plan.warnings.push(Warning::Rejected { object: it.id.clone(), cause });
         }
@@ -64,7 +69,8 @@ impl<'a> Run<'a> {
     ///
     /// Admission policies are first, because they may reject the other writes. Deletions are next,
     /// because they free names, ports and quota. StatefulSets wait for their claims. RBAC is late,
-    /// because this run may depend on it, and Helm's records are last.
+    /// because this run may depend on it, and so is the deletion of what a workload has used. Helm's
+    /// records are last.
     pub(super) async fn undo_edits(&mut self, is_late: bool) -> Result<(), UndeleteError> {
         let mut due = Vec::new();
         for (it, entry) in self.backup.objects().iter().zip(&self.plan.entries) {
@@ -73,12 +79,14 @@ impl<'a> Run<'a> {
                 Action::Delete | Action::Recreate => false,
                 _ => continue,
             };
+            let is_used = !self.backup.edits[&it.id].users.is_empty();
             let stage = match it.id.split_resource().1 {
                 ADMISSION_GROUP => 0,
                 _ if entry.action == Action::Recreate => 1,
                 "rbac.authorization.k8s.io" => 3 + u8::from(!is_revert),
                 _ if object::record_of(&it.id).is_some() => 5 + u8::from(!is_revert),
                 _ if it.id.resource == object::STATEFUL_SETS && is_revert => 3,
+                _ if !is_revert && is_used && it.id.resource != object::SERVICES => 4,
                 _ => 1 + u8::from(is_revert),
             };
             due.extend(((stage > 2) == is_late).then_some((stage, it, &entry.action)));
@@ -106,7 +114,10 @@ impl<'a> Run<'a> {
                 self.check_held_back(it, &[], "reverted")?;
                 revert::revert(self.client, edit, conflicts).await
             }
-            _ => revert::delete(self.client, edit).await,
+            _ => {
+                self.check_held_back(it, &edit.1.users, "deleted")?;
+                revert::delete(self.client, edit).await
+            }
         }
     }
 

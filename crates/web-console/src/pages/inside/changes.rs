@@ -3,20 +3,24 @@
 use super::{accidents::LIMIT, names::link_to_object, open::inspector, past::render_time};
 use crate::{
     cache::{Cached, Progress},
-    pages::window::Window,
+    link::Link,
+    pages::{chart::Event, window::Window},
     problem::{PageError, Problem},
     scope::{Scope, ScopeKey},
     ui::{self, Tone},
 };
 use history::RestorePoint;
-use inspect::{Changeset, Coverage, Edit, Follow, Selection, TimelineOptions};
+use inspect::{Changeset, Coverage, Edit, Follow, Recurring, Selection, TimelineOptions};
 use jiff::{SignedDuration, Timestamp};
 use maud::{Markup, html};
 use repository::listing::Target;
 use serde_json::Value;
+use std::collections::BTreeSet;
 
 /// Only this much of the end of a window is searched.
 const SPAN_MAX: SignedDuration = SignedDuration::from_hours(24);
+
+const ANCHOR: &str = "#changes";
 
 const BACKUPS_MAX: usize = 10;
 const CHANGES_SHOWN: usize = 20;
@@ -36,6 +40,7 @@ struct Row {
     change: Changeset,
     title: String,
     objects: usize,
+    places: Vec<String>,
 }
 
 /// The state of the search for the changes of a window.
@@ -57,6 +62,23 @@ impl Changes {
         }
     }
 
+    /// The timeline's page with only the filters, for links to another period.
+    pub(crate) fn link_with_filters(scope: &Scope) -> Link {
+        let keep = |link: Link, name| link.with(name, scope.query().get(name).unwrap_or_default());
+        ["namespace", "client", "recurring"].into_iter().fold(scope.link(""), keep)
+    }
+
+    /// The changes that the filters match and that are not folded, for the chart.
+    pub(in crate::pages) fn list_events(&self, scope: &Scope) -> Vec<Event> {
+        let rows = self.0.iter().flat_map(|it| it.value.select(scope, self.1).1);
+        let to_event = |Row { change, title, .. }: &Row| {
+            let label = format!("{}: {title}", ui::text(name_client(change).as_bytes()));
+            let link = scope.url.with("change", change.id).with_fragment(ANCHOR);
+            Some(Event { time: change.latest_time()?, class: "edit", label, link })
+        };
+        rows.filter_map(to_event).collect()
+    }
+
     pub(crate) fn render(&self, scope: &Scope) -> Markup {
         let body = match &self.0 {
             Ok(cached) => cached.value.render(scope, self.1),
@@ -70,16 +92,64 @@ impl Changes {
     }
 }
 
+/// Whether the user has clicked it in the chart.
+fn is_chosen(scope: &Scope, change: &Changeset) -> bool {
+    scope.query().get("change").and_then(|id| id.parse().ok()) == Some(change.id)
+}
+
+fn name_client(change: &Changeset) -> &str {
+    change.author.as_deref().unwrap_or("unknown client")
+}
+
 impl Found {
+    /// Returns the rows that the filters match: those that are folded, and the others.
+    fn select(&self, scope: &Scope, window: Window) -> (Vec<&Row>, Vec<&Row>) {
+        let [from, namespace, client, recurring] =
+            ["from", "namespace", "client", "recurring"].map(|name| scope.query().get(name));
+        let matches = |row: &&Row| {
+            from.and(row.change.latest_time()).is_none_or(|time| time >= window.from)
+                && namespace.is_none_or(|name| row.places.iter().any(|it| it == name))
+                && client.is_none_or(|name| name == name_client(&row.change))
+        };
+        self.changes
+            .iter()
+            .filter(matches)
+            .partition(|it| it.change.is_recurring && recurring.is_none())
+    }
+
+    fn render_filters(&self, scope: &Scope) -> Markup {
+        let field = |label: &str, name: &str, all: BTreeSet<&str>| {
+            let chosen = scope.query().get(name);
+            html! { label { (label) select name=(name) {
+                option value="" { "All" }
+                @for it in &all | &BTreeSet::from_iter(chosen) {
+                    option value=(it) selected[chosen == Some(it)] { (ui::text(it.as_bytes())) }
+                }
+            } } }
+        };
+        let places = self.changes.iter().flat_map(|it| &it.places).map(String::as_str);
+        let clients = self.changes.iter().map(|it| name_client(&it.change));
+        let others = ["namespace", "client", "recurring", "change"]
+            .into_iter()
+            .fold(scope.url.clone(), |url, name| url.without(name));
+        html! { div.pad id=(ANCHOR[1..]) { form.fields action=(ANCHOR) {
+            (others.query().render_hidden())
+            (field("Namespace", "namespace", places.collect()))
+            (field("Client", "client", clients.collect()))
+            button.button { "Filter" }
+        } } }
+    }
+
     fn render(&self, scope: &Scope, window: Window) -> Markup {
-        let from = scope.query().get("from").map(|_| window.from);
-        let is_shown = |row: &&Row| row.change.latest_time().is_none_or(|time| Some(time) >= from);
-        let rows: Vec<_> = self.changes.iter().filter(is_shown).collect();
+        let (folded, mut rows) = self.select(scope, window);
+        rows.sort_by_key(|row| !is_chosen(scope, &row.change));
+        let unfolded = scope.url.with("recurring", "show").with_fragment(ANCHOR);
         html! {
+            (self.render_filters(scope))
             div.coverage { p {
-                (ui::plural(rows.len(), "change")) " in at most the last 24 hours of this period. "
+                (ui::plural(rows.len() + folded.len(), "change")) " in at most the last 24 hours of this period. "
                 @if rows.len() > CHANGES_SHOWN || self.coverage.is_truncated {
-                    "Only the latest are listed; zoom in to see others. "
+                    "Only the latest are listed; filter or zoom in to see others. "
                 }
                 @if self.coverage.gaps > 0 {
                     "Where history is missing, changes are inferred by comparing backups. "
@@ -90,13 +160,19 @@ impl Found {
                 }
             } }
             @for row in rows.iter().take(CHANGES_SHOWN) { (self.render_row(scope, row)) }
+            @for group in Recurring::fold(folded.iter().map(|row| &row.change)) {
+                @let client = name_client(group.0[0]);
+                p.change.muted {
+                    strong { (ui::text(client.as_bytes())) } " · "
+                    a href=(unfolded.with("client", client)) { (ui::text(group.describe().as_bytes())) }
+                }
+            }
         }
     }
 
-    fn render_row(&self, scope: &Scope, Row { change, title, objects }: &Row) -> Markup {
-        let author = change.author.as_deref().unwrap_or("unknown client");
-        let shown = change.objects();
-        html! { details.change id={ "change-" (change.id) } {
+    fn render_row(&self, scope: &Scope, Row { change, title, objects, .. }: &Row) -> Markup {
+        let (author, shown) = (name_client(change), change.objects());
+        html! { details.change id={ "change-" (change.id) } open[is_chosen(scope, change)] {
             summary {
                 @match change.time { Some(time) => (ui::ago(time)), None => (render_time(&change.start)) }
                 " · " strong { (ui::text(author.as_bytes())) } " · " (title)
@@ -119,7 +195,7 @@ impl Found {
         } }
     }
 
-    fn link_to_versions(&self, scope: &Scope, edit: &Edit) -> crate::link::Link {
+    fn link_to_versions(&self, scope: &Scope, edit: &Edit) -> Link {
         let link = link_to_object(scope, &self.at, &edit.key).with("to", edit.new.mod_revision);
         edit.old.map_or(link.clone(), |old| link.with("from", old.mod_revision))
     }
@@ -133,9 +209,16 @@ fn render_fields(edit: &Edit) -> Markup {
         } } }
     };
     html! { @if !edit.fields.is_empty() { table.diff {
-        @for field in &edit.fields {
-            (line("bad", "−", &field.path, &field.old))
-            (line("good", "+", &field.path, &field.new))
+        @for (field, lines) in edit.fields.iter().zip(&edit.lines) {
+            @if lines.is_empty() {
+                (line("bad", "−", &field.path, &field.old))
+                (line("good", "+", &field.path, &field.new))
+            } @else {
+                tr.skipped { td colspan="2" { (ui::text(field.path.as_bytes())) } }
+            }
+            @for (sign, text) in lines.iter().map(|it| (&it[..1], &it[2..])) {
+                tr.bad[sign == "-"].good[sign == "+"] { td.sign { (sign) } td { (ui::text(text.as_bytes())) } }
+            }
         }
         @if edit.more_fields > 0 {
             tr.skipped { td colspan="2" { (ui::plural(edit.more_fields, "more field")) } }
@@ -158,9 +241,10 @@ async fn search(
     timeline.set_since(timeline.until().and_then(|end| end.checked_sub(SPAN_MAX).ok()));
     let to_row = |mut change: Changeset| {
         let (title, objects) = (ui::text(change.describe().as_bytes()), change.objects().len());
+        let places = change.places().into_iter().map(str::to_owned).collect();
         change.edits.truncate(OBJECTS_SHOWN);
         change.deletions.truncate(OBJECTS_SHOWN);
-        Row { change, title, objects }
+        Row { change, title, objects, places }
     };
     let changes = timeline.list_changes().await?.into_iter().map(to_row).collect();
     let at = view.point().map_or(at, |point| point.chosen.to_fixed_point());
