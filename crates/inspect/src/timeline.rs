@@ -133,6 +133,7 @@ pub struct Version {
     application: Option<u32>,
     /// For a cluster-scoped object, a checksum of the namespace that it refers to.
     linked_namespace: Option<u32>,
+    is_helm_hook: bool,
     has_labels: bool,
     is_unreadable: bool,
 }

@@ -225,6 +225,7 @@ impl Scope {
             checksum: checksum(kv.value),
             release: Release::of_object(&decoded).map(|it| checksum(it.to_string().as_bytes())),
             application: find_application(metadata).map(|name| checksum(name.as_bytes())),
+            is_helm_hook: metadata["annotations"]["helm.sh/hook"].is_string(),
             has_labels: has_labels || is_for_edits,
             is_unreadable,
         }

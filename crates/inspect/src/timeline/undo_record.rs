@@ -3,14 +3,15 @@
 use super::scope::Scope;
 use etcd_schema::KeyValue;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 
 /// What one undo has written. This is a stored format.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct UndoRecord {
     /// The resource versions that it has written.
-    pub written: Vec<i64>,
+    pub written: BTreeSet<i64>,
     /// The last resource versions of the objects that it has deleted.
-    pub deleted: Vec<i64>,
+    pub deleted: BTreeSet<i64>,
 }
 
 impl UndoRecord {

@@ -252,9 +252,9 @@ fn suggest_others(others: &[&Changeset], selection: &Selection) -> Option<NextSt
     let ids = Vec::from_iter(others.iter().map(|it| it.id.to_string())).join(",");
     Some(NextStep {
         cause: format!(
-            "other writes at that time stay ({what}); only if they are part of this mistake"
+            "other writes at that time stay ({what}); to see whether they are part of this mistake"
         ),
-        command: format!("lifeboat undo {ids}{}", repeat_selection(selection)),
+        command: format!("lifeboat undo {ids}{} --dry-run", repeat_selection(selection)),
     })
 }
 

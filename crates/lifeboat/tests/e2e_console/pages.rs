@@ -67,11 +67,45 @@ fn changes_between_backups_are_listed_as_by_undo() {
         &["kubectl edit", "lifeboat undo 7 ", "&quot;prod&quot;", "&lt;b&gt;", "masked"],
     );
     assert!(page.contains("lifeboat undo 6..9 ") && !page.contains("aHVudGVy"), "{page}");
+    for (filter, shown) in [
+        ("client=kubectl+edit", [true, false]),
+        ("namespace=shop", [true; 2]),
+        ("namespace=bank", [false; 2]),
+    ] {
+        let page = console.page(&format!("{PROD}?{filter}"));
+        assert_eq!(["undo 7 ", "undo 6..9 "].map(|it| page.contains(it)), shown, "{page}");
+    }
+    assert_has(
+        &console.page(&format!("{PROD}?from=2020-01-01T00:00:00Z&client=kubectl+edit")),
+        &["change=7#changes"],
+    );
+    assert_has(&console.page(&format!("{PROD}?change=7")), &["id=\"change-7\" open"]);
 
     let objects = console.page(&format!("{PROD}/objects?state=existing&sort=time"));
     assert_has(&objects, &["Show 1 Event", ">db<", &now, ">app<", ">kube-system<"]);
     assert!(!objects.contains(">pulled<"), "{objects}");
     assert_has(&console.page(&format!("{PROD}/objects?kind=events")), &[">pulled<"]);
+}
+
+#[test]
+fn deletions_in_a_gap_have_an_id_for_each_namespace() {
+    let value = |kind: &str, name: &str| {
+        json!({"apiVersion": "v1", "kind": kind, "metadata": {"name": name}}).to_string()
+    };
+    let (cluster, site) = Site::start(&[
+        ("/registry/namespaces/kube-system", &value("Namespace", "kube-system")),
+        ("/registry/configmaps/bank/app", &value("ConfigMap", "app")),
+        ("/registry/configmaps/shop/app", &value("ConfigMap", "app")),
+    ]);
+    cluster.etcdctl(["del", "/registry/configmaps/shop/app"]);
+    cluster.etcdctl(["del", "/registry/configmaps/bank/app"]);
+    cluster.put("/registry/events/shop/pulled", &value("Event", "pulled"));
+    cluster.etcdctl(["compact", "--physical", "7"]);
+    site.run("backup").ok();
+    for (namespace, id) in [("bank", "5..7"), ("shop", "5..7-1")] {
+        let listed = site.run(&format!("undo -n {namespace} -w json --identity key")).ok().stdout;
+        assert_eq!(serde_json::from_str::<serde_json::Value>(&listed).unwrap()["id"], id);
+    }
 }
 
 #[test]

@@ -10,5 +10,6 @@ mod obstacles;
 mod point;
 mod shop;
 mod undo;
+mod undo_busy;
 mod undo_model;
 mod world;

@@ -35,12 +35,12 @@ pub(crate) fn deployment(image: &str, labels: &Value) -> Value {
     json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web"}, "spec": spec})
 }
 
-fn undo_latest(world: &World, namespace: &str) -> Run {
+pub(crate) fn undo_latest(world: &World, namespace: &str) -> Run {
     world
         .lifeboat(&format!("undo {} --yes", world.latest_change(namespace)["id"].as_str().unwrap()))
 }
 
-fn read_data(world: &World, namespace: &str, what: &str) -> Value {
+pub(crate) fn read_data(world: &World, namespace: &str, what: &str) -> Value {
     world.get(namespace, what)["data"].take()
 }
 

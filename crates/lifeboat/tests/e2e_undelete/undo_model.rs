@@ -1,4 +1,5 @@
 //! Runs random operations, undoes one, and compares with a namespace that got all the others.
+//! A second team runs the same operation at once, and a controller writes in between.
 
 use std::{collections::BTreeMap, env, thread::sleep, time::Duration};
 
@@ -7,6 +8,7 @@ use serde_json::{Value, json};
 use crate::e2e_undelete::{
     shop::items,
     undo::{config_map, deployment, secret},
+    undo_busy::reader,
     world::World,
 };
 
@@ -17,11 +19,17 @@ const PAUSE: Duration = Duration::from_secs(11);
 type Run = fn(&World, &str, u32);
 
 /// Each operation, with the letters of what it writes.
-const OPERATIONS: [(&str, Run); 11] = [
+const OPERATIONS: [(&str, Run); 12] = [
     ("ci", |world, place, n| world.send(place, "apply", &manifests(n)[..2])),
     ("cp", |world, place, n| {
         let [map, _, secret] = manifests(n);
         world.send(place, "apply", &[map, secret, config_map(&format!("new-{n}"), &json!({}))]);
+    }),
+    ("h", |world, place, n| {
+        world.helm_chart(place, "upgrade", &json!({"database": n, "extra": n, "hook": true}));
+    }),
+    ("s", |world, place, n| {
+        world.send(place, "apply --server-side --force-conflicts", &applied(n, 0));
     }),
     ("i", |world, place, n| kubectl(world, place, &format!("set image deploy/web web=web:{n}"))),
     ("e", |world, place, n| kubectl(world, place, &format!("set env deploy/web SAME={n}"))),
@@ -36,9 +44,6 @@ const OPERATIONS: [(&str, Run); 11] = [
     }),
     ("", |world, place, n| kubectl(world, place, &format!("annotate cm/spare a{}-", n % 7))),
     ("", |world, place, n| kubectl(world, place, &format!("delete cm/old-{}", n % 7))),
-    ("h", |world, place, n| {
-        world.helm_chart(place, "upgrade", &json!({"database": n, "extra": n}));
-    }),
 ];
 
 /// A round has this many operations, and undoes the one at `UNDONE`.
@@ -54,6 +59,16 @@ fn manifests(n: u32) -> [Value; 3] {
         config_map("app", &json!({"host": n.to_string()})),
         deployment(&format!("web:{n}"), &json!({"app": "web"})),
         secret(&json!({"password": format!("of-the-data-{n}")})),
+    ]
+}
+
+const PIPELINE: &str = "apply --server-side --field-manager=pipeline";
+
+fn applied(host: u32, level: u32) -> [Value; 2] {
+    let [host, level] = [host, level].map(|it| it.to_string());
+    [
+        config_map("first", &json!({"host": host, "level": level})),
+        config_map("second", &json!({"level": level})),
     ]
 }
 
@@ -74,37 +89,45 @@ fn read_objects(world: &World, place: &str) -> BTreeMap<String, Value> {
     items(&all).iter().map(reduce).collect()
 }
 
-#[test]
-fn undoing_an_operation_equals_omitting_it() {
+/// Returns the operations of each round. The rounds take turns in which one is undone.
+fn choose_rounds(seed: usize) -> Vec<Vec<usize>> {
     let is_exhaustive = env::var_os("LIFEBOAT_EXHAUSTIVE").is_some_and(|it| it == "1");
-    let seed: u64 = env::var("PROPTEST_RNG_SEED").map_or(1, |it| it.parse().unwrap());
     let mut state = seed;
-    let mut choose = || {
+    let mut choose = |round: usize, step| {
         state =
             state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        usize::try_from(state >> 33).unwrap() % OPERATIONS.len()
+        (if step == UNDONE { seed.wrapping_add(round) } else { state >> 33 }) % OPERATIONS.len()
     };
-    let rounds = (0..if is_exhaustive { 40 } else { 4 })
-        .map(|_| Vec::from_iter((0..STEPS).map(|_| choose())));
-    let rounds: Vec<_> = rounds.collect();
-    let places = |round: usize| ["all", "twin"].map(|name| format!("{name}-{round}"));
+    let rounds = 0..if is_exhaustive { 50 } else { 4 };
+    rounds.map(|round| (0..STEPS).map(|step| choose(round, step)).collect()).collect()
+}
 
-    let world = World::start();
+fn places(round: usize) -> [String; 3] {
+    ["all", "twin", "team"].map(|name| format!("{name}-{round}"))
+}
+
+fn create_objects(world: &World, place: &str, steps: &[usize]) {
     let mut spare = config_map("spare", &json!({}));
     let mut objects = manifests(0).to_vec();
     for n in 0..7 {
         spare["metadata"]["annotations"][format!("a{n}")] = "1".into();
         objects.push(config_map(&format!("old-{n}"), &json!({"key": "value"})));
     }
-    objects.push(spare);
+    objects.extend([spare, config_map("state", &json!({}))]);
+    world.create_namespace(place);
+    world.send(place, "create --save-config", &objects);
+    world.send(place, PIPELINE, &applied(0, 0));
+    if steps.iter().any(|&step| OPERATIONS[step].0 == "h") {
+        world.helm_chart(place, "install", &json!({"hook": true}));
+    }
+}
+
+#[test]
+fn undoing_an_operation_equals_omitting_it() {
+    let seed = env::var("PROPTEST_RNG_SEED").map_or(1, |it| it.parse().unwrap());
+    let (rounds, world) = (choose_rounds(seed), World::start());
     for (round, steps) in rounds.iter().enumerate() {
-        for place in places(round) {
-            world.create_namespace(&place);
-            world.send(&place, "create --save-config", &objects);
-            if steps.iter().any(|&step| OPERATIONS[step].0 == "h") {
-                world.helm_chart(&place, "install", &json!({}));
-            }
-        }
+        places(round).iter().for_each(|place| create_objects(&world, place, steps));
     }
     let mut ids = Vec::new();
     for step in 0..STEPS {
@@ -112,30 +135,49 @@ fn undoing_an_operation_equals_omitting_it() {
             sleep(PAUSE);
         }
         for (round, steps) in rounds.iter().enumerate() {
-            for place in &places(round)[..if step == UNDONE { 1 } else { 2 }] {
+            let [all, twin, team] = &places(round);
+            for place in [all, if step == UNDONE { team } else { twin }] {
                 OPERATIONS[steps[step as usize]].1(&world, place, 1 + step);
+            }
+            for place in [all, twin].into_iter().filter(|_| step == UNDONE) {
+                world.kubectl(place, "label cm/state seen=true --field-manager=controller");
             }
         }
         for round in (0..rounds.len()).filter(|_| step == UNDONE) {
-            ids.push(world.latest_change(&places(round)[0])["id"].take());
+            let listed =
+                world.lifeboat(&format!("undo -n {} -w json", places(round)[0])).ok().stdout;
+            let mut changes = listed.lines().map(|it| serde_json::from_str::<Value>(it).unwrap());
+            ids.push(changes.find(|it| it["author"] != "controller").unwrap()["id"].take());
         }
     }
     for (round, (steps, id)) in rounds.iter().zip(ids).enumerate() {
-        // The operations of all rounds follow each other without a pause, so they can share an ID.
-        let [all, twin] = places(round);
-        let run = world.lifeboat(&format!("undo {} -n {all} --yes", id.as_str().unwrap()));
+        let [all, twin, team] = places(round);
         let (undone, later) = steps[UNDONE as usize..].split_first().unwrap();
+        let is_used = OPERATIONS[*undone].0 == "cp" && (round / OPERATIONS.len()).is_multiple_of(2);
+        if is_used {
+            world.send(&all, "create", &[reader("reader", "new-2")]);
+        }
+        let (before, of_team) = (read_objects(&world, &all), read_objects(&world, &team));
+        let run = world.lifeboat(&format!("undo {} --yes", id.as_str().unwrap()));
+        let after = read_objects(&world, &all);
+        let context = format!("seed {seed}, operations {steps:?}\n{run}");
+        assert_eq!(read_objects(&world, &team), of_team, "{context}");
+        let wanted = read_objects(&world, &twin);
+        for (name, value) in before.iter().filter(|(name, it)| wanted.get(*name) == Some(it)) {
+            assert_eq!(after.get(name), Some(value), "{context}");
+        }
+        assert!(!is_used || after.contains_key("\"new-2\""), "{context}");
+
         let overlaps =
             |step: &usize| OPERATIONS[*step].0.chars().any(|it| OPERATIONS[*undone].0.contains(it));
-        let context = format!("seed {seed}, operations {steps:?}\n{run}");
-        assert_eq!(run.code, Some(if later.iter().any(overlaps) { 5 } else { 0 }), "{context}");
+        let has_conflict =
+            run.stdout.contains("CONFLICT") || run.stderr.contains("has changed since");
+        assert_eq!(has_conflict, later.iter().any(overlaps), "{context}");
+        assert_eq!(run.code, Some(if has_conflict || is_used { 5 } else { 0 }), "{context}");
         if run.code == Some(0) {
-            assert_eq!(read_objects(&world, &all), read_objects(&world, &twin), "{context}");
-        } else {
-            assert!(
-                run.stdout.contains("CONFLICT") || run.stderr.contains("has changed since"),
-                "{context}"
-            );
+            assert_eq!(after, wanted, "{context}");
+            let [own, other] = [&all, &twin].map(|it| world.try_send(it, PIPELINE, &applied(9, 9)));
+            assert_eq!((own.code, &own.stdout), (other.code, &other.stdout), "{context}\n{own}");
         }
     }
 }

@@ -89,10 +89,15 @@ impl World {
     /// Passes objects to a kubectl command.
     #[track_caller]
     pub(crate) fn send(&self, namespace: &str, command: &str, objects: &[Value]) {
+        self.try_send(namespace, command, objects).ok();
+    }
+
+    pub(crate) fn try_send(&self, namespace: &str, command: &str, objects: &[Value]) -> Run {
         let file = self.directory.path().join("objects.json");
         fs::write(&file, json!({"apiVersion": "v1", "kind": "List", "items": objects}).to_string())
             .unwrap();
-        self.kubectl(namespace, &format!("{command} --validate=false -f {}", file.display()));
+        let line = format!("-n {namespace} {command} --validate=false -f {}", file.display());
+        self.plane.kubectl(&Vec::from_iter(line.split(' ')))
     }
 
     #[track_caller]

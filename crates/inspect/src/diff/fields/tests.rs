@@ -41,3 +41,14 @@ fn masked_values_are_compared_but_appear_in_neither_values_nor_paths() {
         assert_eq!(list_changes(old, new), json!([[path, mask, mask]]));
     }
 }
+
+#[test]
+fn line_diff_shows_a_difference_at_the_end_of_a_long_line() {
+    let diff = |start: &str| {
+        let [old, new] = ["old", "new"].map(|end| json!(format!("{start}{end}")));
+        super::list_field_changes(&old, &new)[0].diff_lines()
+    };
+    assert!(diff("short, ").is_empty());
+    assert_eq!(diff(&"a,".repeat(500)), ["  a,", "- old", "+ new"]);
+    assert_eq!(diff(&"€".repeat(500))[1..], ["- old", "+ new"]);
+}

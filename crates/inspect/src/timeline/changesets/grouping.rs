@@ -10,7 +10,7 @@
 //! | a namespace or CRD, and its contents | always |
 //! | other deletions | [`group_deletions`] groups them |
 
-use super::Changeset;
+use super::{ChangeId, Changeset};
 use crate::{
     Release,
     content::Author,
@@ -39,6 +39,8 @@ struct Group {
     /// The latest write, with the API server's time.
     last: (Occurrence, Option<Timestamp>),
     operation: Option<Operation>,
+    /// Whether it has a hook that earlier releases listed elsewhere. It then needs another ID.
+    is_extended: bool,
 }
 
 /// An installation, upgrade or rollback.
@@ -65,19 +67,18 @@ pub(super) fn group(
     let mut last_edits = HashMap::<Vec<u8>, (usize, usize)>::new();
     for edit in edits {
         open.retain(|&at| groups[at].is_open_for(&edit));
-        // A hook does not name its release, and several operations can be pending.
-        let rank = |at: &usize| {
-            let Release { namespace, name } = &groups[*at].operation.as_ref()?.release;
-            let has_label = edit.new.application == Some(checksum(name.as_bytes()));
-            Some((edit.object.namespace.as_ref() == Some(namespace), has_label))
-        };
+        let is_operation = |at: &usize| groups[*at].operation.is_some();
         // An undo does not write an object that somebody else has edited since its start.
         let (writer, started) = last_edits.entry(edit.key.clone()).or_default();
         let has_ended =
             |at: usize| at != *writer && at < *started && groups[at].author.is_lifeboat();
         let accepting =
             open.iter().copied().filter(|&at| !has_ended(at) && groups[at].accepts(&edit));
-        let found = accepting.max_by_key(rank);
+        let mut found = accepting.max_by_key(is_operation);
+        let ranked = open.iter().filter_map(|&at| Some((groups[at].rank_for_hook(&edit)?, at)));
+        if let Some((_, at)) = ranked.max().filter(|(_, at)| found != Some(*at)) {
+            (found, groups[at].is_extended) = (Some(at), true);
+        }
         (*writer, *started) = (found.unwrap_or(groups.len()), groups.len());
         if let Some(at) = found {
             groups[at].add(edit);
@@ -198,6 +199,7 @@ impl Group {
             deletions: Vec::new(),
             last: (edit.when.clone(), edit.time),
             operation: Operation::started_by(&edit),
+            is_extended: false,
             edits: vec![edit],
         }
     }
@@ -271,6 +273,18 @@ impl Group {
             || (is_helm || may_be_helm) && self.is_near(edit, HELM_PAUSE_MAX)
     }
 
+    /// A hook does not name its release, and several operations can be pending.
+    fn rank_for_hook(&self, edit: &Edit) -> Option<bool> {
+        let Release { namespace, name } = &self.operation.as_ref()?.release;
+        let is_candidate = edit.new.is_helm_hook
+            && edit.object.namespace.as_ref() == Some(namespace)
+            && (self.accepts(edit)
+                || edit.old.is_none()
+                    && !edit.author.is_deployer()
+                    && self.is_near(edit, HELM_PAUSE_MAX));
+        is_candidate.then(|| edit.new.application == Some(checksum(name.as_bytes())))
+    }
+
     fn add(&mut self, edit: Edit) {
         if let Some((operation, (_, revision))) = self.operation.as_mut().zip(read_record(&edit)) {
             if revision >= operation.revisions[1] {
@@ -306,14 +320,16 @@ impl Group {
 
     fn finish(self, is_recent: impl Fn(&Occurrence, SignedDuration) -> bool) -> Changeset {
         let author = self.operation.as_ref().map_or(self.author.name(), |it| &it.author);
+        let change = Changeset::new(self.edits, self.deletions);
         Changeset {
+            id: ChangeId { part: self.is_extended.into(), ..change.id },
             author: (!author.is_empty()).then(|| author.to_owned()),
             may_continue: match &self.operation {
                 Some(operation) => operation.is_pending,
                 None => is_recent(&self.last.0, WRITE_PAUSE_MAX),
             },
             release: self.operation.map(|it| (it.release, it.revisions)),
-            ..Changeset::new(self.edits, self.deletions)
+            ..change
         }
     }
 }

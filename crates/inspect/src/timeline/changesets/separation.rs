@@ -14,7 +14,7 @@ use crate::timeline::{
     Deletion, Edit, Occurrence, UndoRecord, Version, deletions::is_within, scope::checksum,
 };
 use jiff::Timestamp;
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 type Writes = (Vec<Edit>, Vec<Deletion>);
 
@@ -124,7 +124,7 @@ fn link(change: Changeset, local: &mut [(u32, Changeset)]) -> Option<Changeset> 
 
 /// Removes the writes that a record names. Those in a gap may include other clients' writes.
 fn take_undo(writes: &mut Writes, (end, record): &(Occurrence, UndoRecord)) -> Option<Changeset> {
-    let is_own = |when: &Occurrence, version: &Version, all: &[i64]| {
+    let is_own = |when: &Occurrence, version: &Version, all: &BTreeSet<i64>| {
         all.contains(&version.mod_revision)
             && when.position() < end.position()
             && !when.is_in_gap

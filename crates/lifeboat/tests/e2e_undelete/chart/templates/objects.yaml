@@ -23,3 +23,10 @@ spec:
   scope: Namespaced
   versions: [{name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object}}}]
 {{- end }}
+{{- if .Values.hook }}
+---
+apiVersion: v1
+kind: Secret
+metadata: {name: hook, annotations: {helm.sh/hook: "pre-install,pre-upgrade"}}
+stringData: {database: "{{ .Values.database }}"}
+{{- end }}
