@@ -7,6 +7,7 @@ mod accidents;
 mod changesets;
 mod deletions;
 mod edits;
+mod hooks;
 mod key_history;
 mod names;
 mod scope;

@@ -36,8 +36,8 @@ pub struct Edited {
     pub origin: Origin,
     /// An object with data, or one that is not part of the change, that would be deleted with it.
     pub dependent: Option<ObjectId>,
-    /// An older object that it owns, as after a deletion with `--cascade=orphan`.
-    pub adopted: Option<ObjectId>,
+    /// Whether it owns an older object, as after a deletion with `--cascade=orphan`.
+    pub has_adopted: bool,
     /// The other objects of the change that refer to it.
     pub users: Vec<ObjectId>,
     /// Whether it is a cluster-scoped creation that neither the user nor a Helm release names.
@@ -138,15 +138,14 @@ pub async fn read_change(
             && backup.objects[position].value["immutable"] != true;
         let origin = if is_frozen { Origin::Recreated } else { origin };
         let mut children = owned.by_owner.get(object::uid(&after)).into_iter().flatten();
-        let adopted = children.find(|kv| kv.create_revision <= change.start.before.revision.0);
-        let adopted = adopted.and_then(|kv| view.locate(kv.key)).map(ObjectId::from);
+        let has_adopted = children.any(|kv| kv.create_revision <= change.start.before.revision.0);
         let is_shared = origin == Origin::Created
             && id.namespace.is_none()
             && !timeline.is_named()
             && (change.release.is_none() || Release::of_object(&after).is_none())
             && !EXTENSION_GROUPS.contains(&id.split_resource().1);
         let users = Vec::new();
-        backup.edits.insert(id, Edited { after, origin, dependent, adopted, users, is_shared });
+        backup.edits.insert(id, Edited { after, origin, dependent, has_adopted, users, is_shared });
     }
     let (targets, mut uses) = (users::Targets::new(&backup), Vec::new());
     for (user, edited) in &backup.edits {

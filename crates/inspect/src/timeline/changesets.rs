@@ -179,9 +179,10 @@ impl Changeset {
         }
     }
 
-    /// Adds another change to it. That is returned instead if the two share an object.
+    /// Adds another change to it. That is returned instead if the two share an object, unless one
+    /// has only deleted it and the other has created it again.
     pub fn absorb(&mut self, mut other: Self) -> Option<Self> {
-        if !self.keys().is_disjoint(&other.keys()) {
+        if !self.can_join(&other) {
             return Some(other);
         }
         if (other.start.position(), other.id) < (self.start.position(), self.id) {
@@ -196,6 +197,31 @@ impl Changeset {
         self.is_start_known &= other.is_start_known;
         self.may_continue |= other.may_continue;
         None
+    }
+
+    fn can_join(&self, other: &Self) -> bool {
+        let (own, others) = (self.keys(), other.keys());
+        own.intersection(&others).all(|key| self.replaces(other, key) || other.replaces(self, key))
+    }
+
+    fn replaces(&self, earlier: &Self, key: &[u8]) -> bool {
+        let created = self.edits.iter().find(|it| it.key == key && it.old.is_none());
+        let is_before = |new: &Edit| {
+            earlier
+                .deletions
+                .iter()
+                .any(|it| it.key == key && it.recreated_at == Some(new.new.create_revision))
+        };
+        created.is_some_and(is_before) && earlier.edits.iter().all(|it| it.key != key)
+    }
+
+    /// Finds the change that has deleted what this one has created, or the other way round.
+    pub fn find_counterpart<'a>(&self, all: &'a [Self]) -> Option<&'a Self> {
+        let is_manual =
+            |it: &Self| it.release.is_none() && it.author.as_deref() != Some("lifeboat");
+        let keys = self.keys();
+        let mut others = all.iter().filter(|it| is_manual(self) && is_manual(it));
+        others.find(|it| !it.keys().is_disjoint(&keys) && self.can_join(it))
     }
 
     fn keys(&self) -> BTreeSet<&Vec<u8>> {

@@ -1,6 +1,6 @@
 //! Finds the writes with which clients have created or changed objects.
 
-use super::{ObjectName, Occurrence, Version, scope::Scope};
+use super::{ObjectName, Occurrence, Version, hooks::Hook, scope::Scope};
 use crate::{
     FieldChange,
     content::{Author, LAST_APPLIED, content, find_author, has_new_applier, list_content_changes},
@@ -47,6 +47,8 @@ pub struct Edit {
     pub(super) time: Option<Timestamp>,
     /// The status, if the object is a Helm record.
     pub(super) status: Option<String>,
+    /// Its hooks, if it is a new one.
+    pub(super) hooks: Option<Vec<Hook>>,
 }
 
 // Omits the values, which may be Secrets.
@@ -79,7 +81,7 @@ impl Edit {
             false => decode(values[1]),
         };
         let before = if old.is_some() { decode(values[0]) } else { Ok(Some(Value::Null)) };
-        let (mut author, mut time, mut status) = (Author::Unreadable, None, None);
+        let (mut author, mut time, mut status, mut hooks) = (Author::Unreadable, None, None, None);
         let (mut fields, mut is_replacement, mut is_ownership_only) = (Vec::new(), false, false);
         if let (Ok(Some(before)), Ok(Some(after))) = (before, after) {
             let contents = [&before, &after].map(content);
@@ -96,6 +98,7 @@ impl Edit {
                 }
                 None => {
                     time = time.or_else(|| metadata["creationTimestamp"].as_str()?.parse().ok());
+                    hooks = object.release().and_then(|_| Hook::read_all(&after));
                     let differs = |it| !list_field_changes(&content(&it), &contents[1]).is_empty();
                     is_replacement = author.is_lifeboat()
                         && decode(values[0]).ok().flatten().is_some_and(differs);
@@ -133,6 +136,7 @@ impl Edit {
             author,
             time,
             status,
+            hooks,
         })
     }
 

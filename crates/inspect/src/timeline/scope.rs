@@ -346,6 +346,8 @@ pub fn is_routine(object: ObjectRef<'_>, metadata: &Value) -> bool {
     let has_data = is("secrets") || is("persistentvolumeclaims");
     let labels = &metadata["labels"];
     let hook = metadata["annotations"]["helm.sh/hook"].as_str();
+    let policy = metadata["annotations"]["helm.sh/hook-delete-policy"].as_str();
+    let is_temporary = policy.is_some_and(|it| it.contains("hook-succeeded"));
     let is_applied = [LAST_APPLIED, "meta.helm.sh/release-name"]
         .iter()
         .any(|it| metadata["annotations"][it].is_string());
@@ -356,5 +358,5 @@ pub fn is_routine(object: ObjectRef<'_>, metadata: &Value) -> bool {
         // The API server registers one for each group and version of CRDs.
         || is("apiservices") && labels["kube-aggregator.kubernetes.io/automanaged"].is_string()
         || labels["owner"] == "helm" && labels["status"] == "superseded"
-        || hook.is_some_and(|events| events.contains("-delete") && !events.contains("-upgrade") || is("jobs") || is("pods"))
+        || hook.is_some_and(|events| events.contains("-delete") && (is_temporary || !events.contains("-upgrade")) || is("jobs") || is("pods"))
 }

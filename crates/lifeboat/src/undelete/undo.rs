@@ -119,7 +119,18 @@ impl UndoArgs {
                     ));
                 }
             }
+            let joined =
+                change.find_counterpart(&all).filter(|_| ids.len() == 1).map(|it| NextStep {
+                    cause: "an object was deleted and then created again; to get the original back"
+                        .into(),
+                    command: format!(
+                        "lifeboat undo {id},{}{}",
+                        it.id,
+                        repeat_selection(&selection)
+                    ),
+                });
             let others = suggest_others(&change.find_simultaneous(&all), &selection);
+            let others = joined.into_iter().chain(others).collect();
             warn_of_unreadable(&timeline);
             let backup = undelete::read_change(&inspector, &timeline, &selection, &change).await?;
             self.revert(context, &change, backup, others).await
@@ -181,7 +192,7 @@ impl UndoArgs {
         _: &CommandContext,
         _: &Changeset,
         _: undelete::Backup,
-        _: Option<NextStep>,
+        _: Vec<NextStep>,
     ) -> Result<(), Failure> {
         let message = "this build of lifeboat has no Kubernetes client";
         Err(Failure::new(Exit::Usage, message, "use a build with the default features"))
@@ -193,7 +204,7 @@ impl UndoArgs {
         context: &CommandContext,
         change: &Changeset,
         mut backup: undelete::Backup,
-        others: Option<NextStep>,
+        others: Vec<NextStep>,
     ) -> Result<(), Failure> {
         use super::{ViewArgs, api, render};
         use undelete::api::{Client, dry_run, read_live};

@@ -104,7 +104,10 @@ fn deletions_in_a_gap_have_an_id_for_each_namespace() {
     site.run("backup").ok();
     for (namespace, id) in [("bank", "5..7"), ("shop", "5..7-1")] {
         let listed = site.run(&format!("undo -n {namespace} -w json --identity key")).ok().stdout;
-        assert_eq!(serde_json::from_str::<serde_json::Value>(&listed).unwrap()["id"], id);
+        assert_eq!(
+            serde_json::from_str::<serde_json::Value>(listed.lines().next().unwrap()).unwrap()["id"],
+            id
+        );
     }
 }
 

@@ -7,6 +7,7 @@ use testbed::{ControlPlane, Run};
 
 use crate::e2e_undelete::{
     undo::{config_map, deployment, read_data, undo_latest},
+    undo_model::PAUSE,
     world::World,
 };
 
@@ -43,10 +44,19 @@ fn run_next_step(world: &World, run: &Run) -> String {
 }
 
 fn hook_objects_are_reverted(world: &World) {
-    world.helm_chart("hook", "install", &json!({"hook": true, "database": "prod"}));
+    let run_both = |verb: &str, values: &Value| {
+        std::thread::scope(|scope| {
+            scope.spawn(|| world.helm_chart("other", verb, values));
+            world.helm_chart("hook", verb, values);
+        });
+    };
+    run_both("install", &json!({"hook": true, "database": "prod"}));
     let before = read_data(world, "hook", "secret/hook");
-    world.helm_chart("hook", "upgrade", &json!({"hook": true}));
+    run_both("upgrade", &json!({"hook": true}));
     undo_latest(world, "hook").ok();
+    for (name, value) in [("clusterrole/hook", "prod"), ("clusterrole/other", "localhost")] {
+        assert_eq!(world.get("default", name)["rules"][0]["resources"][0], value);
+    }
     assert_eq!(read_data(world, "hook", "cm/chart")["database"], "prod");
     assert_eq!(read_data(world, "hook", "secret/hook"), before);
 }
@@ -132,9 +142,21 @@ fn adopted_pods_survive_and_a_stuck_one_is_named(world: &World) {
     world.send("orphan", "create", &[set.clone()]);
     let pod = wait_for_pod();
     set["spec"]["serviceName"] = "bad".into();
-    world.send("orphan", "replace --force --cascade=orphan", &[set]);
+    world.send("orphan", "replace --force --cascade=orphan", &[set.clone()]);
     assert_eq!(wait_for_pod(), pod);
     undo_latest(world, "orphan").ok();
+    assert_eq!(world.get("orphan", "sts/web")["spec"]["serviceName"], "good");
+    assert_eq!(wait_for_pod(), pod);
+
+    // After a pause of over 10 seconds, the deletion and the creation are two changes.
+    world.kubectl("orphan", "delete sts/web --cascade=orphan");
+    std::thread::sleep(PAUSE);
+    world.send("orphan", "apply", &[set]);
+    assert_eq!(wait_for_pod(), pod);
+    let run = undo_latest(world, "orphan").code_is(5);
+    assert!(run.stdout.contains("kubectl delete --cascade=orphan"), "{run}");
+    let joined = run.stderr.lines().find_map(|it| it.strip_prefix("  lifeboat "));
+    world.lifeboat(&format!("{} --yes", joined.unwrap())).ok();
     assert_eq!(world.get("orphan", "sts/web")["spec"]["serviceName"], "good");
     assert_eq!(wait_for_pod(), pod);
 

@@ -13,7 +13,7 @@ use crate::e2e_undelete::{
 };
 
 /// Longer than any pause within one change.
-const PAUSE: Duration = Duration::from_secs(11);
+pub(crate) const PAUSE: Duration = Duration::from_secs(13);
 
 /// It is given a value that nothing has written before.
 type Run = fn(&World, &str, u32);

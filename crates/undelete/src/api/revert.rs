@@ -86,7 +86,7 @@ pub(super) async fn delete(
         // With a body, the server ignores `dryRun` in the query.
         Ok(Some(json!({
             "preconditions": {"uid": uid, "resourceVersion": version},
-            "propagationPolicy": if edited.adopted.is_some() { "Orphan" } else { "Background" },
+            "propagationPolicy": if edited.has_adopted { "Orphan" } else { "Background" },
             "dryRun": Vec::from_iter(client.is_dry_run.then_some("All")),
         })))
     };

@@ -61,7 +61,7 @@ pub(crate) fn keep_used(backup: &Backup, live: &Live, plan: &mut Plan) {
         let before = plan.changes();
         for (it, entry) in backup.objects().iter().zip(&mut plan.entries) {
             if let Some(cause) = causes.remove(&it.id).filter(|_| entry.action == Action::Delete) {
-                entry.action = keep(it, cause, &plan.source);
+                entry.action = keep(backup, it, cause, &plan.source);
             }
         }
         if plan.changes() == before {

@@ -35,7 +35,7 @@ pub(crate) fn judge(
         (Origin::Updated, None) => Action::Skip(SkipReason::DeletedSince),
         (Origin::Created, None) => Action::Undone,
         (Origin::Created, Some(existing)) => match find_obstacle(it, edited, existing, live) {
-            Some(cause) => keep(it, cause, source),
+            Some(cause) => keep(backup, it, cause, source),
             None => Action::Delete,
         },
         (_, Some(existing)) => {
@@ -79,9 +79,6 @@ pub(crate) fn find_obstacle(
 ) -> Option<String> {
     let policy = &existing["spec"]["persistentVolumeClaimRetentionPolicy"];
     let dependent = edited.dependent.as_ref().or(live.owners_of_data.get(object::uid(existing)));
-    // A recreated object adopts them again.
-    let dependent =
-        dependent.or(edited.adopted.as_ref().filter(|_| edited.origin == Origin::Created));
     let has_finalizers = !object::list(&existing["metadata"]["finalizers"]).is_empty();
     Some(match it.id.resource.as_str() {
         _ if object::uid(existing) != object::uid(&edited.after) => {
@@ -89,6 +86,9 @@ pub(crate) fn find_obstacle(
         }
         CLAIMS | VOLUMES => "deleting it can destroy its data".to_owned(),
         CRDS | NAMESPACES | NODES => "deleting it also deletes its objects".to_owned(),
+        _ if edited.has_adopted && edited.origin == Origin::Created => {
+            "it has adopted older objects".to_owned()
+        }
         STATEFUL_SETS if policy["whenDeleted"] == "Delete" => {
             "deleting it also deletes its claims".to_owned()
         }
@@ -109,10 +109,11 @@ pub(crate) fn find_obstacle(
     })
 }
 
-pub(super) fn keep(it: &Object, cause: String, source: &SourcePoint) -> Action {
+pub(crate) fn keep(backup: &Backup, it: &Object, cause: String, source: &SourcePoint) -> Action {
     // kubectl would wait for a volume until its claim is deleted too.
     let wait = if it.id.resource == VOLUMES { " --wait=false" } else { "" };
-    Action::Keep { cause, command: source.kubectl("delete", &it.id) + wait }
+    let verb = if backup.edits[&it.id].has_adopted { "delete --cascade=orphan" } else { "delete" };
+    Action::Keep { cause, command: source.kubectl(verb, &it.id) + wait }
 }
 
 /// Fails if the plan cannot return the records of a Helm release to their earlier state. Helm

@@ -18,7 +18,6 @@ use crate::{
         Deletion, DeletionGroup, Edit, ObjectName, Occurrence,
         deletions::{HELM_PAUSE_MAX, PAUSE_MAX, is_within},
         group_deletions,
-        scope::checksum,
     },
 };
 use jiff::{SignedDuration, Timestamp};
@@ -39,8 +38,6 @@ struct Group {
     /// The latest write, with the API server's time.
     last: (Occurrence, Option<Timestamp>),
     operation: Option<Operation>,
-    /// Whether it has a hook that earlier releases listed elsewhere. It then needs another ID.
-    is_extended: bool,
 }
 
 /// An installation, upgrade or rollback.
@@ -74,11 +71,7 @@ pub(super) fn group(
             |at: usize| at != *writer && at < *started && groups[at].author.is_lifeboat();
         let accepting =
             open.iter().copied().filter(|&at| !has_ended(at) && groups[at].accepts(&edit));
-        let mut found = accepting.max_by_key(is_operation);
-        let ranked = open.iter().filter_map(|&at| Some((groups[at].rank_for_hook(&edit)?, at)));
-        if let Some((_, at)) = ranked.max().filter(|(_, at)| found != Some(*at)) {
-            (found, groups[at].is_extended) = (Some(at), true);
-        }
+        let found = accepting.max_by_key(is_operation);
         (*writer, *started) = (found.unwrap_or(groups.len()), groups.len());
         if let Some(at) = found {
             groups[at].add(edit);
@@ -114,10 +107,9 @@ fn add_deletions(groups: &mut [Group], deletions: Vec<Deletion>) -> Vec<Deletion
     for (at, group) in groups.iter().enumerate() {
         if let Some(operation) = &group.operation {
             operations.insert((group.start().position(), operation.checksum), at);
-            for edit in group.edits.iter().filter(|it| it.old.is_none() && it.new.release.is_none())
-            {
-                let span = group.start().position()..=edit.when.position();
-                hooks.entry(edit.key.clone()).or_default().push((span, at));
+            for edit in group.edits.iter().filter(|it| it.old.is_none() && it.new.is_helm_hook) {
+                let span = group.start().position()..=group.last.0.position();
+                hooks.entry(edit.key.clone()).or_default().push((span, edit.when.position(), at));
             }
             continue;
         }
@@ -139,9 +131,13 @@ fn add_deletions(groups: &mut [Group], deletions: Vec<Deletion>) -> Vec<Deletion
             let max = if groups[*at].author.is_lifeboat() { WRITE_PAUSE_MAX } else { PAUSE_MAX };
             (end.position() == when.position() || is_within(end, when, max)).then_some(*at)
         };
-        let hook = || {
-            Some(hooks.get(&deletion.key)?.iter().find(|it| it.0.contains(&start.position()))?.1)
-        };
+        let hook = hooks
+            .get(&deletion.key)
+            .and_then(|all| all.iter().find(|it| it.0.contains(&start.position())));
+        // Helm has removed a hook that it had created for this operation.
+        if hook.is_some_and(|(_, created, _)| *created < start.position()) {
+            continue;
+        }
         let pruning = || {
             let next =
                 pruning.partition_point(|&it| groups[it].start().position() < start.position());
@@ -153,7 +149,9 @@ fn add_deletions(groups: &mut [Group], deletions: Vec<Deletion>) -> Vec<Deletion
         let operation = operations.get(&(start.position(), deletion.release)).copied();
         let found = match &deletion.parent {
             Some(parent) => containers.get(&name_of(parent)).copied().flatten(),
-            None if is_single => operation.or_else(hook).or_else(recreating).or_else(pruning),
+            None if is_single => {
+                operation.or(hook.map(|it| it.2)).or_else(recreating).or_else(pruning)
+            }
             None => operation,
         };
         containers.extend(container.map(|it| (name_of(it), found)));
@@ -199,7 +197,6 @@ impl Group {
             deletions: Vec::new(),
             last: (edit.when.clone(), edit.time),
             operation: Operation::started_by(&edit),
-            is_extended: false,
             edits: vec![edit],
         }
     }
@@ -265,24 +262,18 @@ impl Group {
         if edit.status.is_some() {
             return !starts_operation || self.is_in_same_gap(edit);
         }
-        // A program that embeds Helm writes under its own name. Hooks have no release.
+        if edit.new.is_helm_hook && release.is_none() {
+            let mut hooks = self.edits.iter().flat_map(|it| it.hooks.iter().flatten());
+            return hooks.any(|it| it.creates(&edit.object, &operation.release.namespace))
+                && (edit.old.is_none() || author.name().to_lowercase().contains("helm"))
+                && (self.is_in_same_gap(edit) || self.is_near(edit, HELM_PAUSE_MAX));
+        }
+        // A program that embeds Helm writes under its own name.
         let is_helm = author.name().to_lowercase().contains("helm");
         let may_be_helm =
             release.is_some() && !is_repeated && !author.name().starts_with("kubectl");
         may_be_helm && self.is_in_same_gap(edit)
             || (is_helm || may_be_helm) && self.is_near(edit, HELM_PAUSE_MAX)
-    }
-
-    /// A hook does not name its release, and several operations can be pending.
-    fn rank_for_hook(&self, edit: &Edit) -> Option<bool> {
-        let Release { namespace, name } = &self.operation.as_ref()?.release;
-        let is_candidate = edit.new.is_helm_hook
-            && edit.object.namespace.as_ref() == Some(namespace)
-            && (self.accepts(edit)
-                || edit.old.is_none()
-                    && !edit.author.is_deployer()
-                    && self.is_near(edit, HELM_PAUSE_MAX));
-        is_candidate.then(|| edit.new.application == Some(checksum(name.as_bytes())))
     }
 
     fn add(&mut self, edit: Edit) {
@@ -320,9 +311,11 @@ impl Group {
 
     fn finish(self, is_recent: impl Fn(&Occurrence, SignedDuration) -> bool) -> Changeset {
         let author = self.operation.as_ref().map_or(self.author.name(), |it| &it.author);
+        // Earlier releases could list a hook elsewhere, and their ID must not come to mean more.
+        let has_hook = self.operation.is_some() && self.edits.iter().any(|it| it.new.is_helm_hook);
         let change = Changeset::new(self.edits, self.deletions);
         Changeset {
-            id: ChangeId { part: self.is_extended.into(), ..change.id },
+            id: ChangeId { part: has_hook.into(), ..change.id },
             author: (!author.is_empty()).then(|| author.to_owned()),
             may_continue: match &self.operation {
                 Some(operation) => operation.is_pending,

@@ -31,12 +31,12 @@ fn list_patterns(change: &Changeset) -> BTreeSet<u32> {
         let author = edit.map(|it| &it.author).filter(|it| !it.name().is_empty());
         let names = [object.namespace.as_deref().unwrap_or_default(), &object.name];
         let names = match verb {
-            _ if author.is_some_and(|it| !it.is_deployer()) => [""; 2],
+            _ if change.release.is_none() && author.is_some_and(|it| !it.is_deployer()) => [""; 2],
             "changed" => names,
             _ => names.map(|it| it.split('-').next().unwrap_or_default()),
         };
         let paths = Vec::from_iter(edit.into_iter().flat_map(|it| &it.fields).map(|it| &it.path));
-        let pattern = format!("{author:?} {verb} {} {names:?} {paths:?}", object.resource);
+        let pattern = format!("{:?} {verb} {} {names:?} {paths:?}", change.author, object.resource);
         checksum(pattern.replace(|it: char| it.is_ascii_digit(), "").as_bytes())
     });
     patterns.collect()

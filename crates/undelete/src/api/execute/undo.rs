@@ -11,7 +11,11 @@ use crate::{
     object::{self, ADMISSION_GROUP},
     plan::{Action, Plan, Warning},
     planner::Live,
-    undo::{Origin, judge::find_obstacle},
+    undo::{
+        Origin,
+        effects::keep_used,
+        judge::{find_obstacle, keep},
+    },
 };
 
 /// Tries a plan with the API server's dry run: an undo's writes, and the replacements that an
@@ -52,14 +56,19 @@ pub async fn dry_run(
             && run.try_creation(it).await.is_err_and(|it| it.has_code(409))
         {
             entry.action = Action::Recreate;
-            if it.value["spec"]["template"].is_object()
-                && edited.is_some_and(|it| it.adopted.is_none())
+            if it.value["spec"]["template"].is_object() && edited.is_some_and(|it| !it.has_adopted)
             {
                 plan.warnings.push(Warning::PodsReplaced { object: it.id.clone() });
             }
+        } else if is_invalid && !is_disposable && edited.is_some_and(|it| it.has_adopted) {
+            let cause = "an immutable field differs; delete it, then repeat this command";
+            entry.action = keep(backup, it, cause.into(), &plan.source);
         } else {
             plan.warnings.push(Warning::Rejected { object: it.id.clone(), cause });
         }
+    }
+    if plan.changes() < planned.changes() {
+        keep_used(backup, live, plan);
     }
     Ok(())
 }

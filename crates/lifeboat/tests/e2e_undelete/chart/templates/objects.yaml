@@ -29,4 +29,13 @@ apiVersion: v1
 kind: Secret
 metadata: {name: hook, annotations: {helm.sh/hook: "pre-install,pre-upgrade"}}
 stringData: {database: "{{ .Values.database }}"}
+---
+apiVersion: v1
+kind: ServiceAccount
+metadata: {name: temporary, annotations: {helm.sh/hook: pre-upgrade, helm.sh/hook-delete-policy: hook-succeeded}}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata: {name: "{{ .Release.Namespace }}", annotations: {helm.sh/hook: "post-install,post-upgrade"}}
+rules: [{apiGroups: [""], resources: ["{{ .Values.database }}"], verbs: [get]}]
 {{- end }}
