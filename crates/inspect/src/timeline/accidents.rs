@@ -149,7 +149,8 @@ fn list_links(steps: &[DeletionGroup]) -> Vec<(usize, usize)> {
             step.0.iter().filter(|it| it.object.is_some() && !it.is_routine).collect();
         let Some(&last) = objects.last() else { continue };
         let namespace = last.object.as_ref().and_then(ObjectName::group_name).map(Bond::Namespace);
-        let applications = objects.iter().filter_map(|it| it.application.map(Bond::Application));
+        let applications =
+            objects.iter().filter_map(|it| it.old.application.map(Bond::Application));
         let undone_at = objects.iter().map(|it| it.recreated_at.unwrap_or(i64::MAX)).max();
         let own = (at, &last.start, find_end(&objects), undone_at);
         for bond in applications.chain(namespace).collect::<BTreeSet<_>>() {

@@ -43,7 +43,6 @@ pub struct Deletion {
     complete_at: i64,
     create_revision: i64,
     pub(super) release: Option<u32>,
-    pub(super) application: Option<u32>,
     /// The revision at which its key was next created.
     pub(super) recreated_at: Option<i64>,
     /// Whether its key had been deleted before, in the data that was read.
@@ -179,7 +178,6 @@ impl Deletion {
             },
             create_revision: old.create_revision,
             release: old.release,
-            application: old.application,
             recreated_at: None,
             is_repeated: false,
             is_uninstall: parent.is_none()

@@ -300,7 +300,8 @@ impl Group {
     fn has_pruned(&self, deletion: &Deletion) -> bool {
         let is_related = |edit: &Edit| {
             deletion.object.as_ref().is_some_and(|it| it.namespace == edit.object.namespace)
-                || deletion.application.is_some() && deletion.application == edit.new.application
+                || deletion.old.application.is_some()
+                    && deletion.old.application == edit.new.application
         };
         let follows = self.start().position() < deletion.start.position();
         is_within(&self.last.0, &deletion.start, WRITE_PAUSE_MAX)
