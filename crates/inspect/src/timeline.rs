@@ -134,7 +134,8 @@ pub struct Version {
     application: Option<u32>,
     /// For a cluster-scoped object, a checksum of the namespace that it refers to.
     linked_namespace: Option<u32>,
-    is_helm_hook: bool,
+    /// If it is a Helm hook, a checksum of its kind.
+    hook_kind: Option<u32>,
     has_labels: bool,
     is_unreadable: bool,
 }

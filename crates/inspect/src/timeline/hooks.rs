@@ -1,6 +1,6 @@
 //! Reads the hooks from a Helm record, because a hook's own object does not name its release.
 
-use super::ObjectName;
+use super::{ObjectName, scope::checksum};
 use base64::{Engine, prelude::BASE64_STANDARD};
 use serde::Deserialize;
 use serde_json::Value;
@@ -12,6 +12,7 @@ const RECORD_BYTES_MAX: u64 = 64 << 20;
 /// The manifest may be that of a Secret.
 #[derive(Clone, Deserialize)]
 pub(super) struct Hook {
+    kind: String,
     name: String,
     manifest: String,
 }
@@ -32,7 +33,7 @@ impl Hook {
     }
 
     /// Whether it creates an object, if its release is in the namespace `default`.
-    pub(super) fn creates(&self, object: &ObjectName, default: &str) -> bool {
+    pub(super) fn creates(&self, kind: u32, object: &ObjectName, default: &str) -> bool {
         let words = || {
             self.manifest
                 .split(|it: char| !it.is_alphanumeric() && it != '-')
@@ -41,6 +42,31 @@ impl Hook {
         let is_named =
             |name: &str| words().zip(words().skip(1)).any(|it| it == ("namespace", name));
         self.name == object.name
+            && checksum(self.kind.as_bytes()) == kind
             && object.namespace.as_deref().is_none_or(|it| it == default || is_named(it))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn hook_is_matched_by_kind_name_and_namespace() {
+        let creates = |manifest: &str, kind: &str, namespace: Option<&str>, name: &str| {
+            let hook =
+                Hook { kind: "Secret".into(), name: "env".into(), manifest: manifest.into() };
+            let object = ObjectName {
+                resource: String::new(),
+                namespace: namespace.map(Into::into),
+                name: name.into(),
+            };
+            hook.creates(checksum(kind.as_bytes()), &object, "shop")
+        };
+        assert!(creates("", "Secret", Some("shop"), "env"));
+        assert!(creates("namespace: 'bank'", "Secret", Some("bank"), "env"));
+        assert!(!creates("", "Secret", Some("bank"), "env"));
+        assert!(!creates("", "Secret", Some("shop"), "other"));
+        assert!(!creates("", "ClusterRole", None, "env"));
     }
 }

@@ -225,7 +225,10 @@ impl Scope {
             checksum: checksum(kv.value),
             release: Release::of_object(&decoded).map(|it| checksum(it.to_string().as_bytes())),
             application: find_application(metadata).map(|name| checksum(name.as_bytes())),
-            is_helm_hook: metadata["annotations"]["helm.sh/hook"].is_string(),
+            hook_kind: metadata["annotations"]["helm.sh/hook"]
+                .as_str()
+                .and(decoded["kind"].as_str())
+                .map(|kind| checksum(kind.as_bytes())),
             has_labels: has_labels || is_for_edits,
             is_unreadable,
         }

@@ -107,7 +107,9 @@ fn add_deletions(groups: &mut [Group], deletions: Vec<Deletion>) -> Vec<Deletion
     for (at, group) in groups.iter().enumerate() {
         if let Some(operation) = &group.operation {
             operations.insert((group.start().position(), operation.checksum), at);
-            for edit in group.edits.iter().filter(|it| it.old.is_none() && it.new.is_helm_hook) {
+            for edit in
+                group.edits.iter().filter(|it| it.old.is_none() && it.new.hook_kind.is_some())
+            {
                 let span = group.start().position()..=group.last.0.position();
                 hooks.entry(edit.key.clone()).or_default().push((span, edit.when.position(), at));
             }
@@ -262,9 +264,9 @@ impl Group {
         if edit.status.is_some() {
             return !starts_operation || self.is_in_same_gap(edit);
         }
-        if edit.new.is_helm_hook && release.is_none() {
+        if let Some(kind) = edit.new.hook_kind.filter(|_| release.is_none()) {
             let mut hooks = self.edits.iter().flat_map(|it| it.hooks.iter().flatten());
-            return hooks.any(|it| it.creates(&edit.object, &operation.release.namespace))
+            return hooks.any(|it| it.creates(kind, &edit.object, &operation.release.namespace))
                 && (edit.old.is_none() || author.name().to_lowercase().contains("helm"))
                 && (self.is_in_same_gap(edit) || self.is_near(edit, HELM_PAUSE_MAX));
         }
@@ -313,7 +315,8 @@ impl Group {
     fn finish(self, is_recent: impl Fn(&Occurrence, SignedDuration) -> bool) -> Changeset {
         let author = self.operation.as_ref().map_or(self.author.name(), |it| &it.author);
         // Earlier releases could list a hook elsewhere, and their ID must not come to mean more.
-        let has_hook = self.operation.is_some() && self.edits.iter().any(|it| it.new.is_helm_hook);
+        let has_hook =
+            self.operation.is_some() && self.edits.iter().any(|it| it.new.hook_kind.is_some());
         let change = Changeset::new(self.edits, self.deletions);
         Changeset {
             id: ChangeId { part: has_hook.into(), ..change.id },
