@@ -271,6 +271,11 @@ impl Timeline {
         self.limit = limit;
     }
 
+    /// Fills [`Edit::lines`] in the edits that are read from now on.
+    pub fn keep_line_diffs(&mut self) {
+        self.scope.keeps_line_diffs = true;
+    }
+
     /// How far back it has read.
     pub fn coverage(&self) -> &Coverage {
         &self.coverage

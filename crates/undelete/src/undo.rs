@@ -124,6 +124,9 @@ pub async fn read_change(
     let collected = Collected { items: items.into_values().collect(), warnings };
     let mut backup = Backup::read(&view, &collected)?;
     backup.is_undo = true;
+    if edits.is_empty() {
+        return Ok(backup);
+    }
 
     let owned = OwnerIndex::build(&view, view.catalog()?, collected.items.iter());
     for (id, origin, after) in edits {

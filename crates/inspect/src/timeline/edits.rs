@@ -30,7 +30,7 @@ pub struct Edit {
     pub new: Version,
     /// The first fields that an update has changed. Values are masked and shortened.
     pub fields: Vec<FieldChange>,
-    /// For each of them, its [line diff](FieldChange::diff_lines).
+    /// For each of them, its [line diff](FieldChange::diff_lines), if the timeline keeps those.
     pub lines: Vec<Vec<String>>,
     /// The number of further fields.
     pub more_fields: usize,
@@ -116,7 +116,8 @@ impl Edit {
         }
         let (when, more_fields) = (when(), fields.len().saturating_sub(FIELDS_MAX));
         fields.truncate(FIELDS_MAX);
-        let lines = fields.iter().map(FieldChange::diff_lines).collect();
+        let lines =
+            fields.iter().filter(|_| scope.keeps_line_diffs).map(FieldChange::diff_lines).collect();
         fields.iter_mut().flat_map(|it| it.old.iter_mut().chain(&mut it.new)).for_each(shorten);
         let is_kept = scope.keeps_edits_from.is_some_and(|first| when.after.revision >= first);
         let values = [if old.is_some() { values[0] } else { &[] }, values[1]];

@@ -68,6 +68,7 @@ pub(super) struct Scope {
     pub(super) names: Names,
     pub(super) follow: Follow,
     pub(super) keeps_values: bool,
+    pub(super) keeps_line_diffs: bool,
     pub(super) keeps_edits_from: Option<Revision>,
     /// Has no catalog: `names` also knows the resources of the past.
     filter: Filter,
@@ -113,6 +114,7 @@ impl Scope {
             names,
             follow,
             keeps_values: false,
+            keeps_line_diffs: false,
             keeps_edits_from: None,
             filter,
             needs_object,
@@ -127,6 +129,7 @@ impl Scope {
             names: Names::new(view),
             follow: Follow::Versions,
             keeps_values: true,
+            keeps_line_diffs: false,
             keeps_edits_from: None,
             filter: Filter { key: Some(key.to_vec()), ..Filter::default() },
             needs_object: false,

@@ -264,14 +264,14 @@ impl Group {
         if edit.status.is_some() {
             return !starts_operation || self.is_in_same_gap(edit);
         }
+        let is_helm = author.name().to_lowercase().contains("helm");
         if let Some(kind) = edit.new.hook_kind.filter(|_| release.is_none()) {
             let mut hooks = self.edits.iter().flat_map(|it| it.hooks.iter().flatten());
             return hooks.any(|it| it.creates(kind, &edit.object, &operation.release.namespace))
-                && (edit.old.is_none() || author.name().to_lowercase().contains("helm"))
+                && (edit.old.is_none() || is_helm)
                 && (self.is_in_same_gap(edit) || self.is_near(edit, HELM_PAUSE_MAX));
         }
         // A program that embeds Helm writes under its own name.
-        let is_helm = author.name().to_lowercase().contains("helm");
         let may_be_helm =
             release.is_some() && !is_repeated && !author.name().starts_with("kubectl");
         may_be_helm && self.is_in_same_gap(edit)

@@ -238,6 +238,7 @@ async fn search(
     let options = TimelineOptions { follow: Follow::Edits, since: None, max_backups: BACKUPS_MAX };
     let mut timeline = inspector.timeline(&view, &Selection::default(), options).await?;
     timeline.set_limit(LIMIT);
+    timeline.keep_line_diffs();
     timeline.set_since(timeline.until().and_then(|end| end.checked_sub(SPAN_MAX).ok()));
     let to_row = |mut change: Changeset| {
         let (title, objects) = (ui::text(change.describe().as_bytes()), change.objects().len());
