@@ -47,7 +47,9 @@ pub(crate) fn read(member: &mut MemberFacts) {
             with_limit(LIMIT, move || TcpStream::connect(address).is_ok()) == Some(true)
         };
         // An advertised address may be forwarded to the host, so it counts only if it fails.
-        if matches!(member.fault(), Some(FaultKind::Refused | FaultKind::Silent)) {
+        if matches!(member.fault(), Some(FaultKind::Refused | FaultKind::Silent))
+            && local.container.is_none()
+        {
             facts.missing = find_missing(&list_addresses(local, "advertise-client-urls"));
         }
         let differs = !configured.is_empty() && !urls.iter().any(|url| configured.contains(url));

@@ -163,6 +163,9 @@ impl Observations {
 impl MemberFacts {
     /// Starts its etcd.
     pub(crate) fn start(&self) -> Step {
+        if let Some((engine, name)) = self.container() {
+            return Step::run("start etcd", format!("{engine} restart {}", quote(name))).on(self);
+        }
         match self.service() {
             Some(Service::Systemd(unit)) => {
                 // etcd reports that it is ready only once it has quorum, and systemd refuses to
@@ -211,6 +214,11 @@ impl MemberFacts {
     /// Its host or its name, unless it is on this machine.
     fn name_other_host(&self) -> Option<String> {
         self.host.clone().or_else(|| self.local.is_none().then(|| self.name.clone()))
+    }
+
+    /// The engine and the name of its container.
+    pub(crate) fn container(&self) -> Option<&(String, String)> {
+        self.local.as_ref()?.container.as_ref()
     }
 
     fn service(&self) -> Option<&Service> {

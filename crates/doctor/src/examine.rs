@@ -66,6 +66,8 @@ pub struct Invocation {
     pub selection: advice::Selection,
     /// Whether the cluster has a repository.
     pub has_repository: bool,
+    /// The endpoints and the data directory in the config file.
+    pub configured: Option<(Vec<String>, Option<PathBuf>)>,
     /// The connection variables of etcdctl that are set.
     pub etcdctl_variables: Vec<&'static str>,
     /// How long a member may take to serve a request.
@@ -184,10 +186,24 @@ impl Examination {
             Scope::ThisHost { options, endpoints } => {
                 // On an overloaded host, a late result is better than none.
                 let report = timeout_at(started + patience * 6, visit_this_host()).await;
-                let report = match report {
+                let mut report = match report {
                     Err(_) if endpoints.is_empty() => return Err(ExamineError::HostHangs),
                     report => report.unwrap_or_default(),
                 };
+                if report.has_containers() {
+                    match &invocation.configured {
+                        _ if !endpoints.is_empty() => report.select(
+                            &Vec::from_iter(endpoints.iter().map(Endpoint::to_string)),
+                            None,
+                        ),
+                        Some((endpoints, data_dir)) => report.select(
+                            endpoints,
+                            data_dir.as_deref().filter(|_| report.all_etcds().count() > 1),
+                        ),
+                        None => {}
+                    }
+                    report.ignored.retain(|_| report.etcd.is_some());
+                }
                 let mut found = LocalMember::discover(&report);
                 found.retain(|local| {
                     endpoints.is_empty() || endpoints.iter().any(|it| listens_on(local, it))
@@ -289,7 +305,14 @@ impl Examination {
             Ok(connector) => {
                 let known: Vec<_> = recorded.iter().cloned().chain(guessed).collect();
                 let watch = Watch { connector, deadline, on_waiting, waits_for_start: true };
-                watch.run(&seeds, Some(&known)).await
+                // The host may not reach the addresses that containers advertise to each other.
+                let is_container = |name: &str| {
+                    members.iter().any(|it| it.name == name && it.container().is_some())
+                };
+                let has_all = members.len() > 1
+                    && is_container(&members[0].name)
+                    && known.iter().all(|it| is_container(&it.name));
+                watch.run(&seeds, (!has_all).then_some(&known)).await
             }
             Err(why) => seeds.iter().map(|endpoint| LiveFacts::unusable(endpoint, why)).collect(),
         }

@@ -37,6 +37,8 @@ pub(crate) struct LocalMember {
     /// `USER:GROUP` of the service.
     pub(crate) owner: Option<String>,
     pub(crate) service: Option<Service>,
+    /// The engine and the name of its container, unless a unit or the kubelet runs that.
+    pub(crate) container: Option<(String, String)>,
     /// Another service that starts the same member.
     pub(crate) rival: Option<Service>,
     /// The distribution that runs it.
@@ -124,7 +126,11 @@ impl LocalMember {
         for (other, peers) in found {
             let lists =
                 |peers: &[String], it: &Self| it.peer_urls.iter().any(|url| peers.contains(url));
-            if lists(&main_peers, &other) || lists(&peers, &main) {
+            let is_member = match other.container.is_some() || main.container.is_some() {
+                true => report.siblings.iter().any(|it| it.service == other.service),
+                false => lists(&main_peers, &other) || lists(&peers, &main),
+            };
+            if is_member {
                 members.push(other);
             } else if let Some(dir) = other.data_dir {
                 let dir = quote(&dir.to_string_lossy());
@@ -145,12 +151,12 @@ impl LocalMember {
             fs::canonicalize(dir).or_else(|_| std::path::absolute(dir)).ok()
         };
         let Some(dir) = resolve(&self.data_dir) else { return self };
-        let mut found = Self::list(&visit_this_host_for(&dir).await).into_iter();
+        let found = Self::list(&visit_this_host_for(&dir).await).into_iter();
         let is_same = |it: &Self| {
             resolve(&it.data_dir).as_ref() == Some(&dir)
                 || it.unmounted_dir.is_some() && it.name == self.name
         };
-        match found.find(|(it, _)| is_same(it)) {
+        match found.filter(|(it, _)| is_same(it)).min_by_key(|(it, _)| it.data_dir.is_none()) {
             // The binary knows its version better than a cluster file.
             Some((host, _)) => {
                 Self { version: host.version.clone().or(self.version), ..self }.or(host)
@@ -183,17 +189,20 @@ impl LocalMember {
     fn of_etcd(etcd: &HostEtcd) -> Self {
         let owner = match &etcd.service {
             Some(Service::StaticPod(manifest)) => read_pod_user(manifest),
-            _ => etcd.unit_user.clone(),
+            _ => etcd.container.as_ref().map_or(&etcd.unit_user, |it| &it.user).clone(),
         };
         // An image or an unknown program may set another directory than etcd's default.
         let is_pod = matches!(etcd.service, Some(Service::StaticPod(_)));
-        let is_certain = !etcd.wrapped && (is_pod || etcd.config.get("data-dir").is_some());
+        let is_certain = !etcd.wrapped
+            && (is_pod || etcd.container.is_some() || etcd.config.get("data-dir").is_some());
         Self {
             unmounted_dir: etcd.unmounted_dir.clone().filter(|_| is_certain),
             data_dir: etcd.data_dir.clone(),
             wal_dir: etcd.wal_dir.clone(),
             owner: owner.or_else(|| etcd.service.as_ref().map(|_| ROOT.to_owned())),
             service: etcd.service.clone(),
+            container: etcd.container.clone().map(|it| (it.engine, it.name)),
+            client_urls: etcd.client_urls(),
             rival: etcd.rival.clone(),
             version: etcd.version.clone(),
             client_tls: etcd.certificates.clone().unwrap_or_default(),
@@ -271,6 +280,7 @@ impl LocalMember {
             unmounted_dir: self.unmounted_dir.or(other.unmounted_dir),
             owner: self.owner.or(other.owner),
             service: self.service.or(other.service),
+            container: self.container.or(other.container),
             rival: self.rival.or(other.rival),
             platform: self.platform.or(other.platform),
             stop_command: self.stop_command.or(other.stop_command),

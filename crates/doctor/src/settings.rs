@@ -112,6 +112,9 @@ impl MemberFacts {
                 let file = source.and_then(Source::file).unwrap_or("its config file");
                 format!("{file} or its unit (`systemctl cat {}`)", quote(unit))
             }
+            _ if self.container().is_some() => {
+                "its container's definition (apply it with `docker compose up -d`)".to_owned()
+            }
             _ => "its flags, variables or config file".to_owned(),
         }
     }

@@ -131,7 +131,13 @@ impl Launch {
         if let Some(launcher) = Launcher::by_name(name) {
             return self.follow_launcher(launcher, arguments, host);
         }
-        let script = self.path_on_host(&self.command[0]).and_then(|path| host.read_script(&path));
+        // Reading an image is slow, and most bare names in its scripts are functions or tools.
+        if self.image.is_some() && !self.command[0].contains(['/', '.']) && !name.contains("entry")
+        {
+            return Vec::new();
+        }
+        let read = |path: &String| host.read_script(&self.path_on_host(path)?);
+        let script = self.program_paths().iter().find_map(read);
         script.map_or_else(Vec::new, |text| self.follow_script(&text, arguments, host))
     }
 

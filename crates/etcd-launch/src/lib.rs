@@ -3,7 +3,7 @@
 //! ```text
 //!   SystemdUnit ────┐
 //!   StaticPod ──────┤               sudo, env, sh -c,                            flags, variables
-//!   DockerContainer ┼─▶ Launch ──▶  docker run, scripts  ──▶ Launch of etcd ──▶  and config file   ──▶ EtcdConfig
+//!   a container ────┼─▶ Launch ──▶  docker run, scripts  ──▶ Launch of etcd ──▶  and config file   ──▶ EtcdConfig
 //!   a process ──────┘               are followed                                 are resolved
 //! ```
 //!
@@ -16,7 +16,7 @@
 mod command_options;
 mod config;
 mod container;
-mod docker;
+mod engine;
 mod env_variable;
 mod launch;
 mod manifest;
@@ -33,7 +33,7 @@ mod yaml;
 pub use command_options::CommandOptions;
 pub use config::{ClientTls, ConfigFileError, EtcdConfig, SettingOrigin};
 pub use container::{ContainerCommand, ContainerVerb};
-pub use docker::DockerContainer;
+pub use engine::IMAGE_ROOT;
 pub use env_variable::EnvVariable;
 pub use launch::{HostFiles, Launch};
 pub use manifest::{

@@ -180,11 +180,12 @@ impl<'a> ScriptInterpreter<'a> {
 
     /// What a command prints, if it only prints a property of the host.
     fn command_output(&self, command: &str) -> Option<String> {
-        let hostname = || self.properties.get("hostname").map(str::to_owned);
+        let hostname = || self.variable_value("HOSTNAME");
         match command.split_whitespace().collect::<Vec<_>>().as_slice() {
             ["hostname" | "/bin/hostname" | "/usr/bin/hostname"] | ["uname", "-n"] => hostname(),
             ["cat", "/etc/hostname" | "/proc/sys/kernel/hostname"] => hostname(),
             ["hostname", "-s" | "--short"] => Some(hostname()?.split('.').next()?.to_owned()),
+            ["command", "-v", "etcd"] | ["which", "etcd"] => Some("etcd".to_owned()),
             ["cat", "/etc/machine-id"] => self.properties.get("machine-id").map(str::to_owned),
             _ => None,
         }

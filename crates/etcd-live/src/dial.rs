@@ -294,7 +294,10 @@ async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
         let turn = LOOKUPS.acquire().await;
         let lookup = spawn_blocking(move || {
             let _turn = turn;
-            *answer = Some(name.to_socket_addrs().map(Vec::from_iter));
+            *answer = Some(match name.0.strip_suffix(crate::CONTAINER_SUFFIX) {
+                Some(container) => crate::container::resolve(container, port),
+                None => name.to_socket_addrs().map(Vec::from_iter),
+            });
             answer
         });
         answer = lookup.await?;
@@ -305,7 +308,10 @@ async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
 
 /// Connects to the first address of a host that answers; a slow one does not hold up the next.
 async fn connect_tcp(host: &str, port: u16) -> Result<TcpStream, DialError> {
-    let unknown = |source| DialError::Name { host: host.to_owned(), source };
+    let unknown = |source| match host.ends_with(crate::CONTAINER_SUFFIX) {
+        true => DialError::Connect { to: host.to_owned(), source },
+        false => DialError::Name { host: host.to_owned(), source },
+    };
     let addresses = resolve(host, port).await.map_err(unknown)?;
     let mut attempts = JoinSet::new();
     for (before, address) in (0..).zip(addresses) {

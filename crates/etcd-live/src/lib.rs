@@ -40,6 +40,7 @@
 mod choice;
 mod cluster;
 mod connection;
+mod container;
 mod dial;
 mod discovery;
 mod divergence;
@@ -58,6 +59,7 @@ pub use connection::{
     AuthFingerprint, Connection, Connector, FULL_HASH_BYTES_MAX, Health, KeyPages, KeyRange,
     LiveKey, Metrics, Transaction,
 };
+pub use container::CONTAINER_SUFFIX;
 pub use dial::DialError;
 pub use discovery::{DiscoveryError, SrvDiscovery};
 pub use divergence::{DataHash, HashVote};

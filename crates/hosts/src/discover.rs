@@ -24,7 +24,9 @@ pub use cluster::{
 };
 pub use finding::Finding;
 pub use gather::{GatherError, HostInventory};
-pub use host::{HostEtcd, HostReport, TLS_SETTINGS, examine_host};
+pub use host::{
+    EtcdContainer, HostEtcd, HostReport, TLS_SETTINGS, examine_host, has_container_engine,
+};
 pub use overlay::FileOverlay;
 pub use start::{StartRisks, cannot_bind, forces_new_cluster};
 pub use visit::{visit_host, visit_hosts, visit_this_host, visit_this_host_for};

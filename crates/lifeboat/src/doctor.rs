@@ -132,6 +132,9 @@ impl DoctorArgs {
             command: repeat_command(),
             selection: self.select(found, &scope),
             has_repository: found.is_some(),
+            configured: found
+                .and_then(Backups::settings)
+                .map(|it| (it.endpoints.clone(), it.local_data_dir().map(Into::into))),
             etcdctl_variables: ETCDCTL_VARIABLES
                 .into_iter()
                 .filter(|name| std::env::var_os(name).is_some())

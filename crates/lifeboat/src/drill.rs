@@ -10,6 +10,7 @@ use crate::{
 };
 use codec::Identities;
 use drill::{ApiServerOptions, Drill, DrillOutcome, DrillTarget, RECOVERY_STEPS};
+use hosts::discover::{has_container_engine, visit_this_host};
 use repository::{
     ClusterName, Repository,
     drills::{DrillId, DrillReport, DrillStep},
@@ -100,6 +101,10 @@ impl DrillArgs {
             let repository = Repository::open(store).await?;
             let cluster = one_cluster(&repository, self.cluster.as_ref()).await?;
             let configured = config.as_ref().and_then(|config| config.cluster(&cluster));
+            let copy = match configured.filter(|_| self.etcd.is_none()) {
+                Some(cluster) => copy_container_etcd(cluster, &scratch_parent).await,
+                None => None,
+            };
             let drill = Drill {
                 keys_kept_elsewhere: configured.map(|it| it.keys_kept_elsewhere),
                 cluster,
@@ -108,7 +113,7 @@ impl DrillArgs {
                 identities: Arc::new(move || Identities::clone(&identities)),
                 scratch_parent,
                 reserve_backup_space: false,
-                etcd: self.etcd,
+                etcd: self.etcd.or(copy.as_ref().map(|it| it.path().join("etcd"))),
                 api_server: (self.kube_apiserver).map(|binary| ApiServerOptions {
                     binary,
                     encryption_config,
@@ -123,6 +128,23 @@ impl DrillArgs {
         }
         print_outcome(context, outcome?)
     }
+}
+
+/// Returns a temporary directory with the etcd of the cluster's container, if it runs on this host.
+async fn copy_container_etcd(
+    cluster: &settings::ClusterSettings,
+    parent: &std::path::Path,
+) -> Option<tempfile::TempDir> {
+    let mut report = has_container_engine().then(visit_this_host)?.await;
+    report.select(&cluster.endpoints, cluster.local_data_dir());
+    let (container, directory) = (report.etcd?.container?, tempfile::tempdir().ok()?);
+    let binary = directory.path().join("etcd");
+    container.copy_etcd(&binary)?;
+    let checked = drill::check_etcd(Some(binary), None, parent.to_owned()).await;
+    checked
+        .map_err(|error| stderr_line!("warning: cannot use the container's etcd: {error}"))
+        .ok()?;
+    Some(directory)
 }
 
 fn print_outcome(context: &CommandContext, outcome: DrillOutcome) -> Result<(), Failure> {

@@ -85,12 +85,15 @@ struct InitJson<'a> {
 impl InitArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
         let request = self.to_request(context)?;
-        let plan = block_on(async { Ok(SetupPlan::new(&request).await?) })?;
+        let mut plan = block_on(async { Ok(SetupPlan::new(&request).await?) })?;
+        let recovery = crate::recover::RecoveryCheck::run(&Settings::parse(&plan.config)?)?;
+        plan.warnings.extend(recovery.warnings().map(setup::SetupWarning::Unrecoverable));
         if !self.dry_run {
             if !self.yes || !crate::quiet::is_quiet() {
                 stderr_line!("{}", self.describe_plan(&request, &plan));
             }
             self.apply(&plan)?;
+            recovery.store();
             if plan.save_sheet()? {
                 stderr_line!("warning: the recovery sheet has changed; replace your copies of it");
             }

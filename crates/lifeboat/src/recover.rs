@@ -4,6 +4,7 @@ mod adopt;
 mod agent;
 mod args;
 mod backup;
+mod check;
 mod confirm;
 mod discover;
 mod last_drill;
@@ -26,6 +27,8 @@ mod status;
 mod target;
 mod unfinished;
 mod workloads;
+
+pub(crate) use check::RecoveryCheck;
 
 use crate::{context::CommandContext, output, report::Failure};
 use hosts::transfer::{sha256_of_file, unpack_to_file};

@@ -89,7 +89,7 @@ pub use runbook::{
 pub use selection::{BackupLocation, select_cluster, select_point};
 pub use setup::{
     DiscoveredCluster, DiscoveryError, DiscoveryRequest, HostSecrets, HostSetup, StepInputs,
-    list_manual_steps,
+    find_obstacles, list_manual_steps,
 };
 pub use source::{ChosenSource, MemberDataError};
 pub use spec_changes::SpecChanged;

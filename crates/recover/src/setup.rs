@@ -20,12 +20,14 @@ use std::{
 
 mod archive;
 mod certificates;
+mod check;
 mod cluster;
 mod error;
 mod host;
 mod inputs;
 mod replacement;
 
+pub use check::find_obstacles;
 pub use cluster::{DiscoveredCluster, DiscoveryRequest};
 pub use error::DiscoveryError;
 pub use inputs::{HostSecrets, StepInputs};
@@ -77,6 +79,8 @@ pub struct HostSetup {
     /// Those of the settings that the run installs.
     #[serde(skip)]
     pub(crate) start_risks: Option<StartRisks>,
+    /// Whether a container engine has reported etcd's data directory.
+    pub(crate) in_container: bool,
     pub(crate) platform: Option<Installation>,
     pub(crate) backups: Option<BackupService>,
 }
@@ -159,6 +163,11 @@ impl HostSetup {
             // Without a version, the data is built for that of the backup.
             facts.etcd_version = self.etcd_version.clone().filter(|_| self.platform.is_none());
             (facts.service_disabled, facts.etcd_name) = (false, None);
+        }
+        if self.in_container {
+            // Another container's etcd may run, and Bitnami's image adds files to the directory.
+            (facts.data_elsewhere, facts.etcd_version) = (None, self.etcd_version.clone());
+            facts.data.iter_mut().for_each(|data| data.foreign = None);
         }
         // A distribution names its members and renews its certificates when it starts.
         if let Some(installation) = &self.platform {

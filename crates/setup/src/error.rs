@@ -24,6 +24,8 @@ pub enum SetupError {
     OtherDatastore { platform: &'static str },
     #[error("this host runs several etcd instances: {}", .0.join(", "))]
     SeveralEtcds(Vec<String>),
+    #[error("{0} publishes no client port")]
+    NotPublished(String),
     #[error("{CONFIG_FILE} already exists and {difference}")]
     ConfigDiffers { difference: String },
     #[error("{CONFIG_FILE} has several clusters: {}", .0.join(", "))]
@@ -85,6 +87,7 @@ impl Explain for SetupError {
             | Self::NoSystemd
             | Self::NoRepository
             | Self::SeveralEtcds(_)
+            | Self::NotPublished(_)
             | Self::SeveralClusters(_)
             | Self::KeyMissing
             | Self::CredentialsMissing(_)
@@ -128,6 +131,9 @@ impl Explain for SetupError {
             Self::OtherDatastore { .. } => advise!(
                 "Lifeboat cannot back up SQLite or dqlite; for an external etcd, add `--endpoints URL` and its certificates"
             ),
+            Self::NotPublished(_) => {
+                advise!("publish it as 127.0.0.1:2379:2379, and run `lifeboat init` again")
+            }
             Self::SeveralEtcds(_) => advise!("select one with `--endpoints URL`"),
             Self::ConfigDiffers { .. } => {
                 advise!("edit or remove the file, then run `lifeboat init` again")

@@ -21,7 +21,8 @@ pub(crate) struct LocalEtcd {
     pub(crate) manager: Manager,
     /// Client URLs to try, in order.
     pub(crate) endpoints: Vec<String>,
-
+    /// An endpoint for each other member in a container on this host.
+    pub(crate) siblings: Vec<String>,
     pub(crate) tls: TlsOptions,
     pub(crate) data_dir: Option<PathBuf>,
     pub(crate) wal_dir: Option<PathBuf>,
@@ -53,23 +54,29 @@ impl LocalEtcd {
     ) -> Result<Self, SetupError> {
         let managed = distribution::find(report, root);
         let mut found = Vec::from_iter(managed.map(|etcd| Self::from_distribution(etcd, root)));
-        // A distribution's etcd can also appear as a pod or a process of its own.
-        if found.is_empty() || !wanted.is_empty() {
-            let running = report.all_etcds().filter(|etcd| etcd.running);
-            found.extend(running.map(|etcd| Self::from_discovered(etcd, report, root)));
-        }
+        let describe = |etcd: &HostEtcd| Self::from_discovered(etcd, report, root);
         if !wanted.is_empty() {
-            // The port is enough here: the caller checks that the endpoint is in the same cluster.
-            let ports: Vec<_> = wanted.iter().filter_map(|url| port_of(&url.to_string())).collect();
-            let has_port = |url: &String| port_of(url).is_some_and(|port| ports.contains(&port));
-            let local = found.into_iter().find(|etcd| etcd.endpoints.iter().any(has_port));
-            return Ok(local.unwrap_or_default());
+            // The caller checks that the endpoint is in the same cluster.
+            let wanted = Vec::from_iter(wanted.iter().map(Endpoint::to_string));
+            let has_port = |url: &String| wanted.iter().any(|it| port_of(it) == port_of(url));
+            found.retain(|etcd| etcd.endpoints.iter().any(has_port));
+            let serving = || report.list_serving(&wanted).into_iter().find(|etcd| etcd.running);
+            return Ok(found.pop().or_else(|| serving().map(describe)).unwrap_or_default());
+        }
+        // A distribution's etcd can also appear as a pod or a process of its own.
+        if found.is_empty() {
+            let mut running = Vec::from_iter(report.all_etcds().filter(|etcd| etcd.running));
+            running.dedup_by(|next, first| first.is_sibling(next));
+            found.extend(running.into_iter().map(describe));
         }
         if found.len() > 1 {
             let describe = |etcd: &Self| format!("{} ({})", etcd.title, etcd.endpoints.join(", "));
             return Err(SetupError::SeveralEtcds(found.iter().map(describe).collect()));
         }
-        found.pop().ok_or_else(|| explain_absence(report, root))
+        match found.pop() {
+            Some(etcd) if etcd.endpoints.is_empty() => Err(SetupError::NotPublished(etcd.title)),
+            etcd => etcd.ok_or_else(|| explain_absence(report, root)),
+        }
     }
 
     fn from_distribution(etcd: DistributionEtcd, root: &Path) -> Self {
@@ -85,14 +92,8 @@ impl LocalEtcd {
     }
 
     fn from_discovered(etcd: &HostEtcd, report: &HostReport, root: &Path) -> Self {
-        let listening = etcd.config.get("listen-client-urls").unwrap_or_default().split(',');
-        let listening = listening.map(|url| url.trim().replace("//0.0.0.0:", "//127.0.0.1:"));
-        let mut endpoints = etcd.config.client_urls();
-        for url in listening {
-            if !url.is_empty() && !endpoints.contains(&url) {
-                endpoints.push(url);
-            }
-        }
+        let siblings = report.all_etcds().filter(|other| etcd.is_sibling(other));
+        let siblings = siblings.filter_map(|other| other.client_urls().into_iter().next());
         let tls = TlsOptions::from(etcd.certificates.clone().unwrap_or_default());
         let client_units = report.clients.iter().filter_map(|client| match &client.service {
             Service::Systemd(unit) => Some(unit.clone()),
@@ -102,8 +103,8 @@ impl LocalEtcd {
         Self {
             title: etcd.title.clone(),
             manager: etcd.service.clone().map_or(Manager::Unknown, Manager::Service),
-            endpoints,
-
+            endpoints: etcd.endpoints(),
+            siblings: siblings.collect(),
             include: include::for_etcd(etcd, &tls, &client_units, root),
             tls,
             data_dir: etcd.data_dir.clone(),
@@ -130,6 +131,7 @@ fn explain_absence(report: &HostReport, root: &Path) -> SetupError {
     }
     let detail = report.findings.iter().find_map(|finding| match finding {
         Finding::Unreadable { why, .. } | Finding::Unreachable { why, .. } => Some(why),
+        Finding::NotFound { what: "containers", hint, .. } => Some(hint),
         _ => None,
     });
     SetupError::NoEtcd { detail: detail.map(|why| format!(": {why}")).unwrap_or_default() }

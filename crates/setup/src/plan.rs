@@ -297,7 +297,10 @@ async fn connect(
     connection.tls.identity = connection.tls.identity.or_else(|| etcd.tls.identity.clone());
     let connector = Connector::new(connection.clone())?;
     if request.endpoints.is_empty() {
-        let live = LiveCluster::query(&connector, &parse_endpoints(&etcd.endpoints)).await?;
+        let mut live = LiveCluster::query(&connector, &parse_endpoints(&etcd.endpoints)).await?;
+        if !etcd.siblings.is_empty() {
+            live.endpoints.splice(1.., etcd.siblings.clone());
+        }
         return Ok((etcd, connection, live));
     }
     let mut live = LiveCluster::query(&connector, &request.endpoints).await?;

@@ -37,12 +37,15 @@ pub enum SetupWarning {
     RemoteEtcd,
     /// etcd has keys in its v2 store.
     V2Keys,
+    /// What keeps `recover run` from handling this host, and what to do.
+    Unrecoverable(String),
 }
 
 impl fmt::Display for SetupWarning {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let elsewhere = "use object storage or a network share, or run `lifeboat copy` regularly";
         match self {
+            Self::Unrecoverable(text) => f.write_str(text),
             Self::V2Keys => {
                 let need = repository::needs::UnmetNeed::V2Keys;
                 write!(f, "{need}; {}", settings::in_settings(&need.advice()))

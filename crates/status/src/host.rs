@@ -1,6 +1,6 @@
 //! Compares the repository with this host: its private keys, its files and its disks.
 //!
-//! This, `runs` and `sheet` are the only parts of the judgement that read local files.
+//! This, `recovery`, `runs` and `sheet` are the only parts of the judgement that read local files.
 
 use crate::{
     ClusterFacts, Evidence, Expectations, Finding, FindingKind, backups, files, keys, sheet,
@@ -39,6 +39,7 @@ impl Evidence {
         now: Timestamp,
     ) -> Self {
         let mut evidence = Self::new(facts, expected, now);
+        evidence.findings.extend(crate::recovery::check(&cluster.name));
         if let Some(last) = backups::find_last(&facts.listing, now) {
             evidence.check_identities(last, repository, expected);
             evidence.check_files(&facts.listing, last, expected);

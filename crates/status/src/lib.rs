@@ -29,6 +29,7 @@ mod host;
 mod judge;
 mod keys;
 mod read;
+mod recovery;
 mod report;
 mod runs;
 mod sheet;
@@ -42,6 +43,7 @@ pub use expectations::{Expectations, ExpectedHistory};
 pub use host::digest_host_files;
 pub use judge::judge;
 pub use read::{StatusOptions, StatusSource, read_status};
+pub use recovery::{report_obstacles, store_obstacles};
 pub use report::{
     BackedUpCluster, ClusterStatus, Finding, FindingKind, LastBackup, LastDrill, PointSource,
     RestorablePoint, Severity, StatusReport, UnconfiguredCluster,

@@ -243,6 +243,8 @@ pub enum FindingKind {
     V2Keys,
     /// A recovery run has locked this host, and has not ended.
     RecoveryUnfinished,
+    /// A recovery without a cluster file could not handle this host.
+    HostUnsupported,
 }
 
 impl FindingKind {

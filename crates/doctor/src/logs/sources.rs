@@ -1,4 +1,4 @@
-//! Reads the end of a member's log from the journal, the kubelet's or Docker's files, and its own.
+//! Reads the end of a member's log from the journal, a container engine, or files.
 
 use super::Line;
 use crate::{
@@ -18,6 +18,8 @@ use std::{
 };
 
 const TAIL_BYTES: u64 = 256 << 10;
+/// Docker records a start only after etcd may have written its first lines.
+const START_DELAY: Duration = Duration::from_millis(200);
 
 /// Returns no line if there is no readable log.
 pub(super) fn read(local: &LocalMember, limit: Duration) -> Vec<Line> {
@@ -32,9 +34,10 @@ pub(super) fn read(local: &LocalMember, limit: Duration) -> Vec<Line> {
         Some(Service::StaticPod(manifest)) => {
             read_pod_log(manifest, Path::new("/var/log/pods")).map(add_container_exit)
         }
-        Some(Service::Command(it)) => {
-            it.start.strip_prefix("docker start ").and_then(|name| read_docker(name, limit))
-        }
+        Some(Service::Command(it)) => match it.start.split_once(" start ") {
+            Some((engine @ ("docker" | "podman"), name)) => read_engine(engine, name, limit),
+            _ => None,
+        },
         None => None,
     };
     let Some(mut lines) = lines else { return Vec::new() };
@@ -136,14 +139,22 @@ fn add_container_exit(mut lines: Vec<Line>) -> Vec<Line> {
     lines
 }
 
-fn read_docker(name: &str, limit: Duration) -> Option<Vec<Line>> {
-    let all: Value = serde_json::from_str(&run_tool("docker", &["inspect", name], limit)?).ok()?;
-    let state = &all[0]["State"];
-    let mut lines = read_container_log(Path::new(all[0]["LogPath"].as_str()?));
-    // One file has all starts.
-    let started = read_time(&state["StartedAt"])?;
-    lines.retain(|line| line.at >= started);
-    if state["Status"] != "running" {
+fn read_engine(engine: &str, name: &str, limit: Duration) -> Option<Vec<Line>> {
+    let state = run_tool(engine, &["container", "inspect", "-f", "{{json .State}}", name], limit)?;
+    let state: Value = serde_json::from_str(&state).ok()?;
+    let script = r#"exec "$0" logs --timestamps --tail 1000 "$1" 2>&1"#;
+    let log = run_tool("sh", &["-c", script, engine, name], limit).unwrap_or_default();
+    // One log has all starts.
+    let started = read_time(&state["StartedAt"])?.checked_sub(START_DELAY).ok()?;
+    let parse = |line: &str| {
+        let (at, text) = line.split_once(' ')?;
+        let at: Timestamp = at.parse().ok()?;
+        let start = if at < started { "earlier" } else { "last" }.to_owned();
+        Some(Line { start, at, text: text.to_owned(), is_supervisor: false })
+    };
+    let mut lines = Vec::from_iter(log.lines().filter_map(parse));
+    lines.sort_by_key(|line| line.at);
+    if state["Status"] != "running" && state["ExitCode"] != 0 {
         let error = state["Error"].as_str().unwrap_or_default();
         let reason = if state["OOMKilled"] == true { "OOMKilled" } else { error };
         let at = read_time(&state["FinishedAt"])?;

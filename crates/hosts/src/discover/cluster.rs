@@ -128,6 +128,8 @@ fn collect_host_reports(sources: &DiscoverySources) -> Vec<HostReport> {
     let known = sources.known.as_ref();
     let mut reports: Vec<_> =
         sources.hosts.iter().map(|report| choose_listed_etcd(report.clone(), known)).collect();
+    let siblings = Vec::from_iter(reports.iter_mut().flat_map(HostReport::split_siblings));
+    reports.extend(siblings);
     if reports.is_empty() {
         let members = sources.known.iter().flat_map(|known| &known.members);
         let hosts = members.filter_map(|member| host_of_url(member.peer_urls.first()?));
@@ -142,11 +144,12 @@ fn choose_listed_etcd(mut report: HostReport, known: Option<&KnownMembers>) -> H
         let mut members = known.into_iter().flat_map(|known| &known.members);
         members.any(|member| member.name == etcd.config.name())
     };
-    let all = report.etcd.iter().chain(&report.others);
+    let all = report.etcd.iter().chain(&report.siblings).chain(&report.others);
     let listed: Vec<_> = all.filter(|etcd| is_listed(etcd)).cloned().collect();
     if let ([etcd], false) = (listed.as_slice(), report.others.is_empty()) {
         report.etcd = Some(etcd.clone());
         report.others.clear();
+        report.siblings.clear();
         report.findings.retain(|finding| !matches!(finding, Finding::ChoiceNeeded { .. }));
     }
     report
@@ -270,7 +273,8 @@ fn describe_member(
         config.peer_urls()
     });
     let listed = known.map(|member| member.client_urls.clone()).filter(|urls| !urls.is_empty());
-    MemberSpec { name, peer_urls, client_urls: listed.unwrap_or_else(|| config.client_urls()) }
+    let listed = listed.filter(|_| etcd.isolated_container().is_none());
+    MemberSpec { name, peer_urls, client_urls: listed.unwrap_or_else(|| etcd.client_urls()) }
 }
 
 /// Which peer URLs each place names for a member, by the member's name. The place that counts most comes first.

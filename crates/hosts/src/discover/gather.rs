@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 /// The script. It expects the variable `more` and the function `version_of` to be defined before it.
-const SCRIPT: &str = include_str!("gather.sh");
+const SCRIPT: &str = concat!(include_str!("containers.sh"), include_str!("gather.sh"));
 /// A longer answer is refused. This has room for a hundred files of the size at which the script cuts them.
 pub(super) const ANSWER_BYTES_MAX: u64 = 26 << 20;
 
@@ -56,8 +56,12 @@ pub struct HostInventory {
     pub programs: BTreeMap<String, String>,
     /// Manifests of static pods that mention etcd.
     pub etcd_manifests: BTreeMap<String, String>,
-    /// Docker's own files about containers that mention etcd.
-    pub docker_containers: BTreeMap<String, String>,
+    /// The containers of Docker and Podman that mention etcd, by their IDs.
+    pub containers: BTreeMap<String, Properties>,
+    /// Text files in those containers. A binary or a missing file is empty.
+    pub image_files: BTreeMap<String, String>,
+    /// Why a container engine could not be queried.
+    pub engine_errors: Vec<String>,
     /// Other static pods, and units of Kubernetes: program, port and etcd's address.
     pub kubernetes_programs: Vec<(String, String)>,
     /// `/proc/PID/mountinfo` of processes that see other mounts than the host, and `host` for the host's own.
@@ -129,7 +133,11 @@ impl HostInventory {
             "lines" => drop(self.container_env_files.insert(name, text.to_owned())),
             "program" => drop(self.programs.insert(name, text.to_owned())),
             "pod" => drop(self.etcd_manifests.insert(name, text.to_owned())),
-            "container" => drop(self.docker_containers.insert(name, text.to_owned())),
+            "container" => drop(self.containers.insert(name, Properties::parse(text))),
+            "image" => drop(self.image_files.insert(name, text.trim().to_owned())),
+            "engine-error" => {
+                self.engine_errors.push(format!("cannot query {name}: {}", text.trim()));
+            }
             "mounts" => drop(self.mountinfo.insert(name, text.to_owned())),
             "manifest" => self.kubernetes_programs.push((name, text.to_owned())),
             "process" => {

@@ -2,7 +2,7 @@
 # Tells how etcd runs on this host. Reads only. Nothing secret is printed: see redact.
 #
 # `more`, set before this text, names what else to look at, one a line: "file PATH", "variables PATTERN", "lines PATH",
-# "program PATH", "directory PATH", "platform PATH", "version PATH".
+# "program PATH", "directory PATH", "platform PATH", "version PATH", "image PATH", "variable /NAME".
 # "only PATH" omits the processes of etcd that do not have this file open.
 #
 # What it prints: lines "@KIND NAME", each followed by lines of text behind a bar. The last line is "@end".
@@ -105,7 +105,7 @@ directory() { # PATH
   {
     echo "owner=$(stat -c %U:%G "$1")"
     echo "mode=$(stat -c %a "$1")"
-    [ -d "$1/member" ] && echo 'member=yes'
+    [ -d "$1/member" ] && echo "member=$(stat -c %u:%g "$1/member")"
     [ -d "$1/member/wal" ] && echo 'wal=yes'
     [ -f "$1/state.db" ] && echo 'sqlite=yes'
     [ -f "$1/member/snap/db" ] && echo "db-time=$(stat -c %Y "$1/member/snap/db")"
@@ -301,10 +301,8 @@ for unit in kube-apiserver kube-scheduler kube-controller-manager kubelet; do st
 section manifest kube-apiserver.service
 unit_text kube-apiserver.service | grep -oE -e '--(secure-port|bind-address|etcd-servers)[= ][^ "\\]+' | body
 
-# Containers that docker keeps by itself.
-for path in /var/lib/docker/containers/*/config.v2.json; do
-  [ -f "$path" ] && grep -qE '"Path":"([^"]*/)?etcd"|"Image":"[^"]*etcd' "$path" && show container "$path" "$(text "$path")"
-done
+containers
+wanted image
 
 for proc in /proc/[0-9]*; do ! is_etcd "$proc" || process "$proc"; done
 section mounts host

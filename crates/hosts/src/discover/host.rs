@@ -13,17 +13,21 @@ mod choice;
 mod clients;
 mod containers;
 mod description;
+mod engine;
 mod files;
 mod platforms;
 mod pods;
 mod processes;
+mod selection;
 mod units;
+
+pub use engine::{EtcdContainer, has_container_engine};
 
 use super::finding::Finding;
 use super::gather::HostInventory;
 use crate::platform::{Installation, Platform};
 use crate::spec::{ClientCertificates, ClientService, Service};
-use etcd_launch::{ConfigFileError, EtcdConfig, Launch, etcd_version_of_image};
+use etcd_launch::{ConfigFileError, EtcdConfig, IMAGE_ROOT, Launch, etcd_version_of_image};
 use files::InventoryFiles;
 use std::{collections::BTreeMap, net::IpAddr, path::PathBuf};
 
@@ -63,6 +67,8 @@ pub struct HostReport {
     pub addresses: Vec<IpAddr>,
     /// The etcd that is to be recovered.
     pub etcd: Option<HostEtcd>,
+    /// The other members of its cluster in containers on this host.
+    pub siblings: Vec<HostEtcd>,
     /// The host's other etcds, if it is not certain which one is meant.
     pub others: Vec<HostEtcd>,
     /// The host's other etcds, if it is certain.
@@ -86,6 +92,10 @@ pub struct HostEtcd {
     pub title: String,
     /// How it is started and stopped; none if only a process was found.
     pub service: Option<Service>,
+    /// Its container, unless a unit or the kubelet runs that.
+    pub container: Option<EtcdContainer>,
+    /// The needed settings that only its process shows, which are unknown once it has stopped.
+    pub transient_settings: Vec<&'static str>,
     /// A unit that also starts it, although it has a static pod, or the reverse.
     pub rival: Option<Service>,
     /// The program that its unit starts, unless that is in a container.
@@ -138,27 +148,27 @@ pub fn examine_host(host: &str, inventory: &HostInventory) -> HostReport {
     let units = units::scan_units(inventory, &files, &mut report);
     let mut etcds = units.etcds;
     etcds.extend(pods::find_pod_etcds(inventory, &files, &mut report));
-    etcds.extend(containers::find_docker_etcds(inventory, &files, &mut report));
+    etcds.extend(engine::find_container_etcds(inventory, &files, &mut report));
     processes::match_processes(&files, inventory, &units.platforms, &mut etcds, &mut report);
-    for etcd in &etcds {
+    for etcd in &mut etcds {
+        if etcd.container.is_none() && etcd.has_data(inventory) {
+            etcd.owner = None;
+        }
         let dir = etcd.data_dir.as_ref().map(|dir| dir.display().to_string());
         if let Some(dir) = dir.filter(|dir| !inventory.directories.contains_key(dir)) {
             files.request::<()>("directory", &dir);
         }
     }
     report.choose_etcd(etcds, inventory);
-    match report.etcd.take() {
-        Some(etcd) => {
-            report.report_unknown_settings(&etcd);
-            let owner = etcd.owner.clone().filter(|_| !etcd.has_data(inventory));
-            report.etcd = Some(HostEtcd { owner, ..etcd });
+    if report.etcd.is_none() {
+        units.platforms.iter().for_each(|(_, platform)| report.report_platform(*platform));
+        if report.findings.iter().all(|finding| !finding.is_refusal()) {
+            report.report_missing("etcd", &units::explain_absence(&units.other_programs));
         }
-        None => {
-            units.platforms.iter().for_each(|(_, platform)| report.report_platform(*platform));
-            if report.findings.iter().all(|finding| !finding.is_refusal()) {
-                report.report_missing("etcd", &units::explain_absence(&units.other_programs));
-            }
-        }
+    }
+    // A broken engine must not prevent the recovery of an etcd that does not use it.
+    if report.all_etcds().all(|etcd| etcd.service.is_none()) {
+        inventory.engine_errors.iter().for_each(|why| report.report_missing("containers", why));
     }
     platforms::add_other_installations(inventory, &files, &mut report);
     report.clients = clients::find_clients(inventory);
@@ -170,7 +180,7 @@ pub fn examine_host(host: &str, inventory: &HostInventory) -> HostReport {
 impl HostReport {
     /// All etcds of the host, the chosen one first.
     pub fn all_etcds(&self) -> impl Iterator<Item = &HostEtcd> {
-        self.etcd.iter().chain(&self.others).chain(&self.ignored)
+        self.etcd.iter().chain(&self.siblings).chain(&self.others).chain(&self.ignored)
     }
 
     /// Whether a name or an address is one of this host's. It may query DNS, so it can block.
@@ -204,8 +214,17 @@ impl HostReport {
     /// Names what the user must still find out about the etcd that was chosen.
     fn report_unknown_settings(&mut self, etcd: &HostEtcd) {
         if etcd.service.is_none() {
-            let hint = format!("{} was started manually: set service.command", etcd.title);
-            self.report_missing("etcd service", &hint);
+            let hint = match etcd.container {
+                Some(_) => "is deleted when it stops: run it without --rm or Swarm",
+                None => "was started manually: set service.command",
+            };
+            self.report_missing("etcd service", &format!("{} {hint}", etcd.title));
+        }
+        if etcd.isolated_container().is_some() && etcd.client_urls().is_empty() {
+            self.report_missing(
+                "client URL",
+                &format!("publish the client port of {}", etcd.title),
+            );
         }
         for setting in NEEDED_SETTINGS {
             let Some((written, origin)) = etcd.config.unknown_setting(setting) else { continue };
@@ -213,7 +232,10 @@ impl HostReport {
             self.report_missing(setting, &hint);
         }
         if let (None, Some(dir)) = (&etcd.data_dir, etcd.config.data_dir()) {
-            self.report_missing("data-dir", &format!("{dir} is not mounted from a host directory"));
+            self.report_missing(
+                "data-dir",
+                &format!("{dir} is not mounted from a host directory or a local volume"),
+            );
         }
         let has_tls = etcd.config.client_urls().iter().any(|url| url.starts_with("https:"));
         match &etcd.certificates {
@@ -238,7 +260,8 @@ impl HostEtcd {
         inventory: &HostInventory,
     ) -> Result<Self, ConfigFileError> {
         let config = launch.read_etcd_config(title, files)?;
-        let on_host = |path: &str| launch.path_on_host(path);
+        let is_in_image = |path: &PathBuf| path.starts_with(IMAGE_ROOT);
+        let on_host = |path: &str| launch.path_on_host(path).filter(|it| !is_in_image(it));
         let (certificates, uses_server_certificate) =
             certificates::find_client_certificates(inventory, &config, &launch.variables, &on_host);
         let version = match &launch.image {
@@ -258,7 +281,10 @@ impl HostEtcd {
         let mut dirs = dirs.map(|dir| launch.working_dir.join(dir));
         Ok(Self {
             title: title.to_owned(),
-            unmounted_dir: dirs.find(|dir| !launch.mounts.contains(dir)),
+            unmounted_dir: dirs.find(|dir| {
+                !launch.mounts.contains(dir)
+                    || launch.mounts.path_on_host(dir).iter().any(is_in_image)
+            }),
             tls_files: TLS_SETTINGS.iter().filter_map(locate).collect(),
             files,
             data_dir: config.data_dir().as_deref().and_then(on_host),
@@ -275,6 +301,8 @@ impl HostEtcd {
     /// Takes what is unknown from the same etcd as it runs.
     fn fill_unknown_from(&mut self, running: &Self) {
         let is_unknown = |flag| self.config.unknown_setting(flag).is_some();
+        self.transient_settings =
+            NEEDED_SETTINGS.into_iter().filter(|it| is_unknown(*it)).collect();
         if is_unknown("data-dir") || is_unknown("name") {
             self.data_dir = self.data_dir.take().or_else(|| running.data_dir.clone());
         }
@@ -286,9 +314,11 @@ impl HostEtcd {
     }
 
     fn has_data(&self, inventory: &HostInventory) -> bool {
-        let dir = self.data_dir.as_ref().map(|dir| dir.display().to_string());
-        let directory = dir.and_then(|dir| inventory.directories.get(&dir));
-        directory.is_some_and(|directory| directory.get("member").is_some())
+        self.data_owner(inventory).is_some()
+    }
+
+    fn data_owner<'i>(&self, inventory: &'i HostInventory) -> Option<&'i str> {
+        inventory.directories.get(self.data_dir.as_ref()?.to_str()?)?.get("member")
     }
 }
 

@@ -9,7 +9,7 @@ use crate::spec::SshSettings;
 use crate::ssh::{HostError, RemoteHost, SshConnections};
 use advice::Explain;
 use futures::future::join_all;
-use std::{io, path::Path, process::Stdio};
+use std::{collections::BTreeMap, io, path::Path, process::Stdio};
 use tokio::process::Command;
 
 /// Visits all hosts at once, and reports on them in the order of `hosts`. A host that does not answer has a report that says so.
@@ -21,7 +21,7 @@ pub async fn visit_hosts(ssh: &SshSettings, hosts: &[String]) -> io::Result<Vec<
 
 /// How often a host is asked at most. A unit may refer to a script, that to a file of variables, that to a config file, and that to
 /// directories.
-const VISITS_MAX: usize = 6;
+const VISITS_MAX: usize = 8;
 
 /// Reports on the machine that this process runs on.
 pub async fn visit_this_host() -> HostReport {
@@ -66,7 +66,8 @@ where
     F: Future<Output = Result<String, String>>,
 {
     let script = gather_script(wanted.iter().map(String::as_str));
-    let mut report = match examine_answer(&host, overlay, run(script).await) {
+    let mut image_files = BTreeMap::new();
+    let mut report = match examine_answer(&host, overlay, &mut image_files, run(script).await) {
         Ok(report) => report,
         Err(why) => {
             let finding = Finding::Unreachable { host: host.clone(), why };
@@ -74,6 +75,9 @@ where
         }
     };
     for _ in 1..VISITS_MAX {
+        // Files of images are slow to read, so each is read once.
+        wanted
+            .retain(|it| !it.strip_prefix("image ").is_some_and(|it| image_files.contains_key(it)));
         let before = wanted.len();
         let is_new = |what: &&String| !wanted.contains(*what);
         let new: Vec<_> = report.requests.iter().filter(is_new).cloned().collect();
@@ -83,7 +87,7 @@ where
             break;
         }
         let script = gather_script(wanted.iter().map(String::as_str));
-        match examine_answer(&host, overlay, run(script).await) {
+        match examine_answer(&host, overlay, &mut image_files, run(script).await) {
             Ok(next) => report = next,
             Err(_) => break,
         }
@@ -94,6 +98,7 @@ where
 fn examine_answer(
     host: &str,
     overlay: &FileOverlay,
+    image_files: &mut BTreeMap<String, String>,
     answer: Result<String, String>,
 ) -> Result<HostReport, String> {
     let answer = answer?;
@@ -101,6 +106,8 @@ fn examine_answer(
         return Err("the response is too long".to_owned());
     }
     let mut inventory = HostInventory::parse(&answer).map_err(|error| error.to_string())?;
+    image_files.append(&mut inventory.image_files);
+    inventory.image_files.clone_from(image_files);
     overlay.apply(&mut inventory);
     Ok(examine_host(host, &inventory))
 }

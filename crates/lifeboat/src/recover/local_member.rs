@@ -9,11 +9,11 @@ use crate::{
 use etcd_live::ConnectOptions;
 use hosts::{
     platform::{Platform, replace_advice},
-    spec::{ClusterName, ClusterSpec, SshSettings},
+    spec::{ClusterName, ClusterSpec},
 };
 use recover::{DiscoveredCluster, DiscoveryError, DiscoveryRequest, PeerHints, RunState, RunStore};
-use settings::ClusterSettings;
-use std::{collections::BTreeMap, time::Duration};
+use settings::{ClusterSettings, Settings};
+use std::time::Duration;
 
 /// The backups only help to find and check the cluster, so a slow store is not waited for.
 const STORE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -44,15 +44,15 @@ impl LocalMember {
         let earlier = runs.find_run(discover.cluster.as_deref()).ok();
         let earlier = earlier.and_then(|(plan, journal)| {
             let found =
-                DiscoveredCluster { spec: plan.spec, setups: plan.setups, warnings: Vec::new() };
+                DiscoveredCluster { spec: plan.spec, setups: plan.setups, ..Default::default() };
             Some((journal.run_state().ok()?, plan.replace?.member, found))
         });
         let (name, mut found) = match earlier {
             Some((RunState::Unfinished | RunState::RollingBack, name, found)) => (name, found),
             Some((RunState::RolledBack, name, found)) if found.spec.hosts.len() == 1 => {
-                discover_member(cluster.as_str()).unwrap_or((name, found))
+                discover_member(cluster.as_str(), config.as_ref()).unwrap_or((name, found))
             }
-            _ => discover_member(cluster.as_str())?,
+            _ => discover_member(cluster.as_str(), config.as_ref())?,
         };
         let options = context.connection.connect_options()?;
         if found.spec.hosts.len() == 1 {
@@ -95,18 +95,13 @@ pub(super) fn to_login(options: &ConnectOptions) -> Option<(String, String)> {
     options.credentials.as_ref().map(|it| (it.user.clone(), it.password.reveal().to_owned()))
 }
 
-fn discover_member(cluster: &str) -> Result<(String, DiscoveredCluster), Failure> {
+fn discover_member(
+    cluster: &str,
+    config: Option<&Settings>,
+) -> Result<(String, DiscoveredCluster), Failure> {
     let invalid = |error| Failure::new(Exit::Usage, format!("{error}"), "pass --cluster");
-    let request = DiscoveryRequest {
-        cluster: cluster.parse::<ClusterName>().map_err(invalid)?,
-        backup: None,
-        point: None,
-        hosts: vec!["localhost".to_owned()],
-        replaces: BTreeMap::new(),
-        ssh: SshSettings { local: Some(true), ..SshSettings::default() },
-        from_member: true,
-        has_password: false,
-    };
+    let request =
+        DiscoveryRequest::of_this_host(cluster.parse::<ClusterName>().map_err(invalid)?, config);
     let refuse = |platform: Platform| {
         let message = format!("{} manages the members of this etcd", platform.name());
         Failure::new(Exit::Refused, message, replace_advice(platform))

@@ -60,7 +60,11 @@ impl Target {
         }
         let named = ClusterSpec { cluster: self.name.clone(), ..ClusterSpec::default() };
         let mut source = backup.find_backup_if_needed(&named)?;
+        // A broken config file must not stop a recovery that does not need it.
+        let config =
+            crate::backups::load_settings(backup.repository.config.as_deref()).ok().flatten();
         let request = DiscoveryRequest {
+            config: config.as_ref(),
             cluster: self.name.clone(),
             // A URL that was rejected may contain credentials.
             backup: backup.to_spec().filter(|_| source.is_some()),
@@ -112,11 +116,10 @@ impl Target {
                 ),
             ));
         };
-        let (setups, warnings) = (plan.setups.clone(), Vec::new());
         cluster.discovered.get_or_init(|| DiscoveredCluster {
             spec: spec.clone(),
-            setups,
-            warnings,
+            setups: plan.setups.clone(),
+            ..DiscoveredCluster::default()
         });
         Ok(spec)
     }
@@ -168,7 +171,18 @@ impl Target {
             ),
             _ => String::new(),
         };
-        Failure { help: Some(help(&error) + &more), ..error.into() }
+        let may_lack_container = hosts::discover::has_container_engine()
+            && matches!(
+                error,
+                DiscoveryError::Incomplete { .. } | DiscoveryError::Unreachable { .. }
+            );
+        let first = match may_lack_container {
+            true => {
+                "if etcd's container was removed, run `docker compose create` in its project, and try again\nhelp: "
+            }
+            false => "",
+        };
+        Failure { help: Some(format!("{first}{}{more}", help(&error))), ..error.into() }
     }
 }
 

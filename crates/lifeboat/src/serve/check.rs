@@ -6,7 +6,7 @@ use crate::{
     output::{self, Format},
     report::{Exit, Failure},
 };
-use settings::{ProbeScope, Problem, SettingsError};
+use settings::{DEFAULT_FILE, ProbeScope, Problem, Settings, SettingsError};
 use setup::{ConfigCheck, UNIT, probe_inside_service};
 use std::path::{Path, PathBuf};
 
@@ -16,7 +16,8 @@ use std::path::{Path, PathBuf};
 /// encryption. Then reads the keys and included files, writes to the spool and
 /// local repositories, and connects to etcd and each store. Failed tests are
 /// warnings. When root checks the file of lifeboat.service, the tests run with
-/// that unit's user and sandbox.
+/// that unit's user and sandbox, and the result includes whether `recover run`
+/// could recover this host.
 ///
 /// Example:
 ///   lifeboat config check /etc/lifeboat/lifeboat.yaml
@@ -49,12 +50,21 @@ impl ConfigCheckArgs {
             return output::print_result(&output::to_json_line(&found));
         }
         let warn = |why| stderr_line!("warning: cannot run the tests as {UNIT}: {why}");
-        let report = block_on(async {
+        let mut report = block_on(async {
             match ConfigCheck::run(&file, scope, warn).await {
                 Err(SettingsError::Problems(problems)) => Err(report_problems(&file, &problems)),
                 report => Ok(report?),
             }
         })?;
+        // Another file may be meant for another host.
+        let is_own = Path::new(DEFAULT_FILE)
+            .canonicalize()
+            .is_ok_and(|it| file.canonicalize().ok() == Some(it));
+        if is_own && rustix::process::geteuid().is_root() {
+            let recovery = crate::recover::RecoveryCheck::run(&Settings::load(&file)?)?;
+            report.summary.notes.extend(recovery.warnings());
+            recovery.store();
+        }
         if context.format != Format::Json {
             output::print_result(&format!("{}\n", report.summary.to_string().trim_start()))?;
         }

@@ -12,13 +12,15 @@ use futures::future::{join_all, try_join_all};
 use hosts::{
     discover::{
         DiscoverySources, FileOverlay, Finding, HostEtcd, HostReport, KnownMember, KnownMembers,
-        describe_cluster, host_of_url, remote_host_of_url, visit_host,
+        describe_cluster, has_container_engine, host_of_url, remote_host_of_url, visit_host,
+        visit_this_host,
     },
     platform::{Installation, Platform, is_recoverable},
     spec::{BackupSource, ClusterName, ClusterSpec, HostSpec, MemberSpec, SshSettings},
     ssh::{RemoteHost, SshConnections, is_this_machine},
 };
 use repository::{Manifest, lease::this_host, lineage::Observation, listing::Listing};
+use settings::{ClusterSettings, Settings};
 use source::RepositoryPoint;
 use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf};
 
@@ -28,6 +30,8 @@ const THIS_HOST: &str = "localhost";
 pub struct DiscoveryRequest<'a> {
     /// The cluster's name.
     pub cluster: ClusterName,
+    /// This machine's config file.
+    pub config: Option<&'a Settings>,
     /// Where its backups are.
     pub backup: Option<BackupSource>,
     /// The point to restore, if it is in a repository.
@@ -53,6 +57,8 @@ pub struct DiscoveredCluster {
     pub setups: BTreeMap<String, HostSetup>,
     /// What the user should know before confirming.
     pub warnings: Vec<String>,
+    /// What would stop a recovery after an outage.
+    pub risks: Vec<String>,
 }
 
 impl DiscoveredCluster {
@@ -79,7 +85,28 @@ impl DiscoveredCluster {
     }
 }
 
-impl DiscoveryRequest<'_> {
+impl<'a> DiscoveryRequest<'a> {
+    /// A request for this host as it is, without the backups.
+    pub fn of_this_host(cluster: ClusterName, config: Option<&'a Settings>) -> Self {
+        Self {
+            cluster,
+            config,
+            backup: None,
+            point: None,
+            hosts: vec![THIS_HOST.to_owned()],
+            replaces: BTreeMap::new(),
+            ssh: SshSettings { local: Some(true), ..SshSettings::default() },
+            from_member: true,
+            has_password: false,
+        }
+    }
+
+    /// The cluster's section in a config file.
+    pub(super) fn find_in<'s>(&self, config: &'s Settings) -> Option<&'s ClusterSettings> {
+        let name = self.point.map_or(&*self.cluster, |point| point.access.cluster.as_str());
+        config.clusters.iter().find(|it| it.name.as_str() == name)
+    }
+
     /// Reads the repository and inspects the hosts. It changes nothing.
     pub async fn discover(&self) -> Result<DiscoveredCluster, DiscoveryError> {
         let stored = match self.point {
@@ -89,7 +116,7 @@ impl DiscoveryRequest<'_> {
         let listing = stored.as_ref().map(|stored| &stored.listing);
         let mut known =
             listing.zip(self.point).and_then(|(listing, point)| list_members(listing, point));
-        let names = self.list_hosts(known.as_ref(), listing);
+        let names = self.list_hosts(known.as_ref(), listing).await;
         let connections = SshConnections::new()?;
         let remotes = connections.remote_hosts(&self.ssh, &names);
         let replaceable = self.list_replaceable(listing, known.as_ref());
@@ -138,6 +165,9 @@ impl DiscoveryRequest<'_> {
             host.setup.platform.as_ref().map(|it| (!has_files && !it.has_data, it.join.is_some()))
         });
 
+        let siblings = Vec::from_iter(hosts.iter_mut().flat_map(PreparedHost::split_siblings));
+        hosts.extend(siblings);
+        let risks = hosts.iter().flat_map(PreparedHost::list_risks).collect();
         let (mut spec, mut findings) = self.describe(&hosts, known);
         for (host, spec) in hosts.iter_mut().zip(&mut spec.hosts) {
             host.complete(spec, is_alone);
@@ -163,7 +193,7 @@ impl DiscoveryRequest<'_> {
             }
             setups.insert(host.label, setup);
         }
-        Ok(DiscoveredCluster { spec, setups, warnings })
+        Ok(DiscoveredCluster { spec, setups, warnings, risks })
     }
 
     /// The members whose files are in the backups, each with those backups.
@@ -179,11 +209,18 @@ impl DiscoveryRequest<'_> {
         found.filter(|(_, files)| !files.is_empty()).collect()
     }
 
-    fn list_hosts(&self, known: Option<&KnownMembers>, listing: Option<&Listing>) -> Vec<String> {
+    async fn list_hosts(
+        &self,
+        known: Option<&KnownMembers>,
+        listing: Option<&Listing>,
+    ) -> Vec<String> {
         if !self.hosts.is_empty() {
             return self.hosts.clone();
         }
         let members = known.map_or(&[][..], |known| &known.members);
+        if has_container_engine() && self.are_local_containers(members).await {
+            return vec![THIS_HOST.to_owned()];
+        }
         let host_of = |member: &KnownMember| {
             let mut urls = member.peer_urls.iter().chain(&member.client_urls);
             urls.find_map(|url| remote_host_of_url(url)).unwrap_or(THIS_HOST.to_owned())
@@ -202,6 +239,29 @@ impl DiscoveryRequest<'_> {
             [only] if !is_this_machine(only) && has_own_files() => vec![THIS_HOST.to_owned()],
             _ => hosts,
         }
+    }
+
+    /// Whether all members run in containers on this host, whose addresses then name no hosts. If the
+    /// containers were removed, the config file still has a local endpoint for each.
+    async fn are_local_containers(&self, members: &[KnownMember]) -> bool {
+        let hosts = members.iter().flat_map(|it| it.peer_urls.iter().chain(&it.client_urls));
+        if hosts.filter_map(|url| remote_host_of_url(url)).any(|it| is_this_machine(&it)) {
+            return false;
+        }
+        if self.config.and_then(|it| self.find_in(it)).is_some_and(|it| {
+            let local = it.endpoints.iter().filter(|url| is_local_endpoint(url));
+            it.local_data_dir().is_some() && local.count() >= members.len()
+        }) {
+            return true;
+        }
+        let report = visit_this_host().await;
+        members.iter().all(|member| {
+            let mut etcds = report.all_etcds().filter(|it| it.isolated_container().is_some());
+            etcds.any(|it| {
+                it.config.name() == member.name
+                    && it.config.client_urls().iter().any(|url| member.client_urls.contains(url))
+            })
+        })
     }
 
     /// If the backups have only other hosts' files, the cluster would start with other keys and
@@ -281,6 +341,11 @@ impl DiscoveryRequest<'_> {
         });
         (found.spec, found.findings.iter().map(ToString::to_string).collect())
     }
+}
+
+pub(super) fn is_local_endpoint(url: &str) -> bool {
+    let host = host_of_url(&format!("http://{}", url.rsplit("://").next().unwrap_or(url)));
+    host.is_some_and(|it| it.ends_with(etcd_live::CONTAINER_SUFFIX) || is_this_machine(&it))
 }
 
 /// The current members: those of the latest backup that is not behind the point's. A later backup

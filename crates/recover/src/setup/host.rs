@@ -11,7 +11,7 @@ use hosts::{
     quote, quote_path,
     shell::wrap_in_main,
     spec::{ClientCertificates, HostSpec},
-    ssh::RemoteHost,
+    ssh::{RemoteHost, is_this_machine},
     transfer::sha256_of_bytes,
 };
 use jiff::Timestamp;
@@ -125,11 +125,39 @@ impl PreparedHost {
             }
         }
         host.plan_backups(remote, request).await?;
+        host.select_etcd(request);
         // The backups of a rehearsal would become the latest ones of the real cluster.
         if is_renamed && host.setup.backups.as_ref().is_some_and(|it| it.needs_init) {
             host.setup.withhold_backups("its host name differs from the one in the backups");
         }
         Ok(host)
+    }
+
+    /// Selects the etcd that the host's config file describes.
+    fn select_etcd(&mut self, request: &DiscoveryRequest<'_>) {
+        let local = request.config.filter(|_| is_this_machine(&self.report.host));
+        if let Some(cluster) = local.and_then(|it| request.find_in(it)).or(self.connection.as_ref())
+        {
+            self.report.select(&cluster.endpoints, cluster.local_data_dir());
+        }
+        self.read_etcd();
+    }
+
+    /// Gives each further member on this host an entry of its own, without files or backups.
+    pub(super) fn split_siblings(&mut self) -> Vec<Self> {
+        let split = |report| {
+            let (setup, overlay, warnings, lacking) = Default::default();
+            let connection = self.connection.clone();
+            let mut host = Self { report, setup, overlay, warnings, lacking, connection };
+            host.read_etcd();
+            host
+        };
+        self.report.split_siblings().into_iter().map(split).collect()
+    }
+
+    pub(super) fn list_risks(&self) -> Vec<String> {
+        let etcd = self.report.etcd.iter().filter(|_| self.setup.platform.is_none());
+        etcd.flat_map(|etcd| super::check::list_risks(etcd, self.connection.as_ref())).collect()
     }
 
     async fn plan_files(
@@ -141,7 +169,6 @@ impl PreparedHost {
         compare_files(remote, archive, &mut self.setup).await?;
         self.overlay = archive.to_overlay();
         if self.setup.files.is_empty() {
-            self.setup.etcd_version = self.report.etcd.as_ref().and_then(|it| it.version.clone());
             return Ok(());
         }
         let report = visit_host(remote, &self.overlay).await;
@@ -156,16 +183,23 @@ impl PreparedHost {
             return Ok(());
         }
         self.report = report;
-        if let Some(etcd) = &self.report.etcd {
+        self.select_etcd(request);
+        Ok(())
+    }
+
+    /// Records what the run needs to know about the selected etcd.
+    fn read_etcd(&mut self) {
+        let Some(etcd) = &self.report.etcd else { return };
+        self.setup.in_container = etcd.container.is_some();
+        self.setup.etcd_version.clone_from(&etcd.version);
+        if !self.setup.files.is_empty() {
             let mut risks = StartRisks::of(etcd);
             risks.program.take_if(|it| self.setup.files.contains_key(it));
             self.setup.start_risks = Some(risks);
-            self.setup.etcd_version.clone_from(&etcd.version);
             self.setup.owners.extend(
                 etcd.files.iter().filter_map(|file| Some((file.clone(), etcd.unit_user.clone()?))),
             );
         }
-        Ok(())
     }
 
     /// Reads Lifeboat's config file from the host, or else from its backup.
@@ -180,10 +214,7 @@ impl PreparedHost {
             None => remote.run_script(&format!("cat {DEFAULT_FILE} 2>/dev/null || true\n")).await?,
         };
         let Ok(settings) = Settings::parse(&text) else { return Ok(()) };
-        let name = request.point.map_or(&*request.cluster, |point| point.access.cluster.as_str());
-        let Some(cluster) = settings.clusters.iter().find(|it| it.name.as_str() == name) else {
-            return Ok(());
-        };
+        let Some(cluster) = request.find_in(&settings) else { return Ok(()) };
         let mut connection = cluster.clone();
         if self.lacks_any(remote, &cluster.password_file).await? {
             match cluster.password_file.clone().filter(|_| request.has_password) {
@@ -202,7 +233,7 @@ impl PreparedHost {
         self.setup.backups = Some(BackupService {
             is_enabled: !is_lost && state.lines().any(|line| line == "enabled"),
             withheld: None,
-            cluster: name.to_owned(),
+            cluster: cluster.name.to_string(),
             needs_init: is_lost || needs_key || needs_credentials,
             needs_key,
             lacks_password,

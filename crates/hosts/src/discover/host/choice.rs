@@ -9,6 +9,10 @@ use crate::discover::gather::HostInventory;
 use crate::spec::Service;
 use std::cmp::Reverse;
 
+fn is_lost(etcd: &HostEtcd) -> bool {
+    !etcd.running && etcd.enabled
+}
+
 impl HostReport {
     /// Sets the host's etcd, and reports the others.
     pub(super) fn choose_etcd(&mut self, etcds: Vec<HostEtcd>, inventory: &HostInventory) {
@@ -19,11 +23,17 @@ impl HostReport {
         if seen.iter().any(is_used) {
             seen.retain(is_used);
         }
-        let is_lost = |etcd: &HostEtcd| !etcd.running && etcd.enabled;
         seen.sort_by_key(|etcd| {
             let has_usual_name = etcd.title == "etcd.service";
             Reverse((is_lost(etcd), etcd.running, etcd.has_data(inventory), has_usual_name))
         });
+        self.choose_first(seen);
+    }
+
+    /// Takes the first etcd, with the other members of its cluster on this host.
+    pub(super) fn choose_first(&mut self, seen: Vec<HostEtcd>) {
+        let first = seen.first().cloned().unwrap_or_default();
+        let (siblings, seen): (_, Vec<_>) = seen.into_iter().partition(|it| it.is_sibling(&first));
         let stopped = seen.iter().filter(|etcd| !etcd.running).count();
         let is_decided = seen.len() < 2 || stopped == 1 && is_lost(&seen[0]);
         let mut seen = seen.into_iter();
@@ -41,9 +51,12 @@ impl HostReport {
         } else if !others.is_empty() {
             let titles = others.iter().map(|etcd| etcd.title.clone()).collect();
             self.findings.push(Finding::OthersIgnored { host, taken: title, others: titles });
-            self.ignored = others;
+            self.ignored.extend(others);
         }
-        self.etcd = Some(taken);
+        let mut members = [vec![taken], siblings].concat();
+        members.sort_by_key(|etcd| (etcd.running, etcd.title.clone()));
+        members.iter().for_each(|etcd| self.report_unknown_settings(etcd));
+        (self.etcd, self.siblings) = (Some(members.remove(0)), members);
     }
 
     /// Leaves one etcd of those with the same name and data. An alias of a unit is harmless. A copy of a manifest in kubelet's folder is
@@ -59,7 +72,9 @@ impl HostReport {
         let mut seen: Vec<HostEtcd> = Vec::new();
         for etcd in etcds {
             let is_same = |other: &&mut HostEtcd| {
-                other.data_dir == etcd.data_dir && other.config.name() == etcd.config.name()
+                other.data_dir == etcd.data_dir
+                    && other.config.name() == etcd.config.name()
+                    && (other.container.is_none() || etcd.container.is_none())
             };
             match seen.iter_mut().find(is_same) {
                 None => seen.push(etcd),

@@ -1,41 +1,10 @@
-//! etcd in a container that is not a unit's main process: Docker keeps it by itself, as with RKE,
-//! or a unit creates or starts it separately, as with Typhoon.
+//! etcd in a container that a unit creates or starts apart from its main process, as with Typhoon.
 
-use super::{HostEtcd, HostReport, files::InventoryFiles};
+use super::files::InventoryFiles;
 use crate::discover::gather::HostInventory;
 use crate::shell::quote;
 use crate::spec::{Service, ServiceCommands};
-use etcd_launch::{ContainerVerb, DockerContainer, Launch, SystemdUnit};
-
-/// The etcds that `docker start` would start.
-pub(super) fn find_docker_etcds(
-    inventory: &HostInventory,
-    files: &InventoryFiles<'_>,
-    report: &mut HostReport,
-) -> Vec<HostEtcd> {
-    let mut etcds = Vec::new();
-    for container in
-        inventory.docker_containers.values().filter_map(|json| DockerContainer::parse(json))
-    {
-        let name = container.name();
-        // kubelet starts its own containers.
-        if name.starts_with("k8s_") {
-            continue;
-        }
-        let is_etcd = |launch: &Launch| launch.is_etcd(files);
-        let Some(launch) = container.launch().find_program(files, &is_etcd) else { continue };
-        match HostEtcd::from_launch(&format!("container {name}"), &launch, files, inventory) {
-            Ok(etcd) => etcds.push(HostEtcd {
-                service: Some(Service::Command(container_commands("docker", name))),
-                running: container.is_running(),
-                was_started: true,
-                ..etcd
-            }),
-            Err(error) => report.report_unreadable(&error),
-        }
-    }
-    etcds
-}
+use etcd_launch::{ContainerVerb, Launch, SystemdUnit};
 
 /// The etcd in a container that `ExecStartPre=` leaves behind, or that the unit only starts.
 pub(super) fn find_unit_container(
@@ -50,9 +19,8 @@ pub(super) fn find_unit_container(
             ContainerVerb::Run if !command.is_detached => return None,
             ContainerVerb::Run | ContainerVerb::Create => launch.clone(),
             ContainerVerb::Start => {
-                let stored = inventory.docker_containers.values();
-                let mut stored = stored.filter_map(|json| DockerContainer::parse(json));
-                stored.find(|it| Some(it.name()) == command.name.as_deref())?.launch()
+                let mut stored = inventory.containers.values();
+                Launch::of_container(stored.find(|it| it.get("name") == command.name.as_deref())?)
             }
         };
         launch.find_program(files, &|launch| launch.is_etcd(files))
@@ -92,7 +60,7 @@ pub(super) fn service_of_detached(
     }))
 }
 
-fn container_commands(tool: &str, name: &str) -> ServiceCommands {
+pub(super) fn container_commands(tool: &str, name: &str) -> ServiceCommands {
     let name = quote(name);
     ServiceCommands {
         start: format!("{tool} start {name}"),

@@ -28,7 +28,7 @@ impl HostEtcd {
         let member = MemberSpec {
             name: self.config.name().to_owned(),
             peer_urls: self.config.peer_urls(),
-            client_urls: self.config.client_urls(),
+            client_urls: self.client_urls(),
         };
         // JSON is YAML too, in one line.
         let line = serde_json::to_string(&member).and_then(|member| {

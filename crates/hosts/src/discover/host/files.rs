@@ -1,7 +1,7 @@
 //! InventoryFiles of the host, as far as they were inventory. What was not is remembered, and asked for in the next visit.
 
 use crate::discover::gather::HostInventory;
-use etcd_launch::{HostFiles, Properties};
+use etcd_launch::{HostFiles, IMAGE_ROOT, Properties};
 use std::{cell::RefCell, collections::BTreeSet, path::Path};
 
 /// The host's inventory, and what was looked for in it in vain.
@@ -25,6 +25,14 @@ impl<'g> InventoryFiles<'g> {
         self.missing.borrow_mut().insert(format!("{kind} {path}"));
         None
     }
+
+    /// Returns a file of an image, or else requests the file.
+    fn read_missing(&self, kind: &str, path: &str) -> Option<String> {
+        match self.inventory.image_files.get(path) {
+            Some(text) => (!text.is_empty()).then(|| text.clone()),
+            None => self.request(if path.starts_with(IMAGE_ROOT) { "image" } else { kind }, path),
+        }
+    }
 }
 
 impl HostFiles for InventoryFiles<'_> {
@@ -35,7 +43,7 @@ impl HostFiles for InventoryFiles<'_> {
     fn read_script(&self, path: &Path) -> Option<String> {
         let path = path.to_str()?;
         let known = self.inventory.programs.get(path).cloned();
-        known.or_else(|| self.request("program", path)).filter(|text| !text.is_empty())
+        known.or_else(|| self.read_missing("program", path)).filter(|text| !text.is_empty())
     }
 
     fn read_environment_files(&self, pattern: &str) -> Vec<(String, String)> {
@@ -47,7 +55,12 @@ impl HostFiles for InventoryFiles<'_> {
             None if self.inventory.environment_files.contains_key(pattern) => {
                 text(&pattern.to_owned()).into_iter().collect()
             }
-            None => self.request("variables", pattern).unwrap_or_default(),
+            None => Vec::from_iter(self.read_missing("variables", pattern).map(|text| {
+                // The indented lines of an image's library are in functions that may never run.
+                let is_assignment =
+                    |it: &&str| it.contains('=') && it.starts_with(char::is_alphabetic);
+                (pattern.to_owned(), text.split_inclusive('\n').filter(is_assignment).collect())
+            })),
         }
     }
 
@@ -62,6 +75,6 @@ impl HostFiles for InventoryFiles<'_> {
 
     fn read_etcd_config(&self, path: &Path) -> Option<String> {
         let path = path.to_str()?;
-        self.inventory.config_files.get(path).cloned().or_else(|| self.request("file", path))
+        self.inventory.config_files.get(path).cloned().or_else(|| self.read_missing("file", path))
     }
 }

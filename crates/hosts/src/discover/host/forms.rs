@@ -112,11 +112,10 @@ fn a_container_that_the_unit_only_follows_is_found() {
 /// As RKE leaves it after the host has booted and docker has not started it.
 #[test]
 fn a_container_that_docker_alone_keeps_is_found_while_it_is_stopped() {
-    let config = r#"{"State":{"Running":false,"Pid":0},"Path":"/usr/local/bin/etcd","Name":"/etcd",
-        "Args":["--name=m1","--data-dir=/var/lib/rancher/etcd/"],"Config":{"Env":["ETCD_X=1"],"Image":"rancher/etcd:v3.5.16","WorkingDir":""},
-        "MountPoints":{"/var/lib/rancher/etcd":{"Source":"/var/lib/etcd","Destination":"/var/lib/rancher/etcd","Type":"bind","Name":""}}}"#;
-    let of_kubelet = config.replace("\"/etcd\"", "\"/k8s_etcd_etcd-cp1_kube-system_1_0\"");
-    let report = host(&[("container /1", config), ("container /2", &of_kubelet)]);
+    let config = "engine=docker\nid=1\nname=etcd\nstatus=exited\nimage=rancher/etcd:v3.5.16\n\
+        arg=/usr/local/bin/etcd\narg=--name=m1\narg=--data-dir=/var/lib/rancher/etcd/\n\
+        network=host\nmount=/var/lib/rancher/etcd\t/var/lib/etcd";
+    let report = host(&[("container 1", config)]);
     let etcd = report.etcd.unwrap();
     assert_eq!((etcd.config.name(), etcd.data_dir), ("m1", Some("/var/lib/etcd".into())));
     assert_eq!(etcd.version.as_deref(), Some("3.5.16"));

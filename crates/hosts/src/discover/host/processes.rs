@@ -1,6 +1,6 @@
 //! Compares the etcds that run with those that would be started.
 
-use super::{HostEtcd, HostReport, files::InventoryFiles};
+use super::{EtcdContainer, HostEtcd, HostReport, files::InventoryFiles};
 use crate::discover::finding::Finding;
 use crate::discover::gather::{EtcdProcess, HostInventory};
 use crate::platform::Platform;
@@ -23,7 +23,11 @@ pub(super) fn match_processes(
             report.report_platform(*platform);
             continue;
         }
-        let launch = process.to_launch(inventory, pid);
+        let mut launch = process.to_launch(inventory, pid);
+        // The kernel may show a volume at another path of the host than the engine does.
+        if let Some(container) = etcds.iter().find_map(|etcd| process.container_of(etcd)) {
+            launch.mounts = container.launch.mounts.clone();
+        }
         let running = HostEtcd::from_launch(&format!("process {pid}"), &launch, files, inventory);
         let version = || {
             let version =
@@ -127,6 +131,14 @@ impl EtcdProcess {
         self.properties.get_all("cgroup").any(|group| group.split('/').any(|part| part == unit))
     }
 
+    /// The container of that etcd, if this process is in it.
+    fn container_of<'e>(&self, etcd: &'e HostEtcd) -> Option<&'e EtcdContainer> {
+        let id = etcd.container.as_ref()?.fields.get("id")?;
+        etcd.container
+            .as_ref()
+            .filter(|_| self.properties.get_all("cgroup").any(|it| it.contains(id)))
+    }
+
     fn is_in_pod(&self) -> bool {
         self.properties.get_all("cgroup").any(|group| group.contains("kubepods"))
     }
@@ -163,9 +175,14 @@ impl EtcdProcess {
                 && matches!(etcd.service, Some(Service::StaticPod(_)))
         };
         let position = |is: &dyn Fn(&HostEtcd) -> bool| etcds.iter().position(is);
+        let container = position(&|etcd| self.container_of(etcd).is_some());
+        // An active unit may have started the container.
+        let may_own = |it: &HostEtcd| it.container.is_none() && (it.running || container.is_none());
         position(&is_units)
+            .or_else(|| position(&|it| may_own(it) && has_data(it)))
+            .or_else(|| position(&|it| may_own(it) && has_name(it)))
+            .or(container)
             .or_else(|| position(&has_data))
-            .or_else(|| position(&has_name))
             .or_else(|| position(&is_pods))
     }
 }

@@ -1,0 +1,78 @@
+# shellcheck shell=sh disable=SC2016,SC2154 # part of gather.sh
+# Asks Docker and Podman about their containers of etcd. No container is started.
+
+fields='id={{.ID}}
+name={{.Name}}
+image={{.Config.Image}}
+image-id={{.Image}}
+user={{.Config.User}}
+workdir={{.Config.WorkingDir}}
+status={{.State.Status}}
+network={{.HostConfig.NetworkMode}}
+auto-remove={{.HostConfig.AutoRemove}}
+task={{index .Config.Labels "com.docker.swarm.task.id"}}
+project={{index .Config.Labels "com.docker.compose.project"}}
+env=HOSTNAME={{.Config.Hostname}}
+arg={{.Path}}
+{{range .Args}}arg={{join (split . (printf "%c" 10)) "\v"}}
+{{end}}{{range .Config.Env}}env={{join (split . (printf "%c" 10)) "\v"}}
+{{end}}{{range .Mounts}}volume={{.Name}}
+mount={{.Destination}}{{printf "%c" 9}}{{.Source}}
+{{end}}{{range .NetworkSettings.Networks}}address={{.IPAddress}}
+{{end}}{{range $port, $all := .HostConfig.PortBindings}}{{range $all}}port={{$port}} {{.HostPort}} {{.HostIP}}
+{{end}}{{end}}'
+
+ask() { timeout 10 "$engine" "$@" </dev/null; }
+engine_error() { section engine-error "$engine"; printf '%s\n' "$1" | tail -n 1 | body; }
+
+# A volume with a driver or a device is mounted only while its container runs.
+resolve_volumes() {
+  while IFS= read -r field; do
+    case $field in
+      volume=) kind=local: ;;
+      volume=*) kind=$(ask volume inspect -f '{{.Driver}}:{{with index .Options "device"}}{{index $.Options "o"}} {{.}}{{end}}' "${field#*=}") ;;
+      mount=*)
+        case $kind in
+          local:) ;;
+          local:*bind*' '/*) field="${field%	*}	${kind#* }" ;;
+          *) field="${field%	*}	" ;;
+        esac ;;
+    esac
+    printf '%s\n' "$field"
+  done
+}
+
+container() { # ID
+  described=$(ask container inspect -f "$fields" "$1" 2>&1) || { engine_error "$described"; return; }
+  section container "$1"
+  names=$(printf '%s\n' "$more" | sed -n 's#^variable /##p' | tr '\n' '|')
+  printf 'engine=%s\n%s\n' "$engine" "$described" | resolve_volumes | grep -viE '^env=[^=]*(passw|secret)' |
+    sed -E -e 's#^name=/#name=#' -e "/^env=(${names}ETCD_[^=]*|PATH|HOSTNAME)=/!s/^(env=[^=]*)=.*/\\1/" | body
+}
+
+containers() {
+  for engine in docker podman; do
+    have $engine || continue
+    # A request would start an idle Docker through its socket, and create Podman's storage.
+    if [ $engine = podman ]; then
+      [ -d /var/lib/containers/storage ] || [ -d /run/containers/storage ] || continue
+    elif ! grep -qsx dockerd /proc/[0-9]*/comm; then
+      engine_error 'it is not running'
+      continue
+    elif ask context inspect -f '{{.Endpoints.docker.Host}}' 2>/dev/null | grep -qE '^(tcp|ssh):'; then
+      engine_error 'DOCKER_HOST or the current context selects a remote engine'
+      continue
+    fi
+    listed=$(ask ps -a --no-trunc --format '{{.ID}} {{.Names}} {{.Image}} {{.Command}}' 2>&1) || engine_error "$listed"
+    # The kubelet starts its own containers.
+    for id in $(printf '%s\n' "$listed" | awk '$1 ~ /^[0-9a-f]+$/ && $2 !~ /^k8s_/ && /etcd/ {print $1}'); do container "$id"; done
+  done
+}
+
+image() { # /.image/ENGINE/ID/PATH: a text file in a container
+  rest=${1#/.image/}
+  engine=${rest%%/*} rest=${rest#*/}
+  case $engine in docker) follow=-L ;; podman) follow= ;; *) return ;; esac
+  section image "$1"
+  { ask cp $follow "${rest%%/*}:/${rest#*/}" - | tar -xOf - | head -c 262144 | tr -d '\0' | sed '1{/^.ELF/{s/.*//;q;};}' | body; } 2>/dev/null
+}

@@ -1,0 +1,165 @@
+//! etcd in a container that Docker or Podman runs without a unit, as with Compose and RKE1.
+
+use super::{HostEtcd, HostReport, containers::container_commands, files::InventoryFiles};
+use crate::{
+    discover::{distribution::port_of, gather::HostInventory},
+    spec::Service,
+};
+use etcd_launch::{EnvVariable, EtcdConfig, HostFiles, Launch, Properties};
+use etcd_live::CONTAINER_SUFFIX;
+use std::{
+    env,
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+    path::Path,
+    process::Command,
+};
+
+/// The container of an etcd.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct EtcdContainer {
+    /// `docker` or `podman`.
+    pub engine: String,
+    /// The container's name.
+    pub name: String,
+    /// The numeric `USER:GROUP` that etcd runs as, unless that is root.
+    pub user: Option<String>,
+    pub(super) fields: Properties,
+    pub(super) launch: Launch,
+}
+
+/// Whether Docker or Podman is installed on this machine.
+pub fn has_container_engine() -> bool {
+    let path = env::var_os("PATH").unwrap_or_default();
+    env::split_paths(&path).any(|it| it.join("docker").exists() || it.join("podman").exists())
+}
+
+pub(super) fn find_container_etcds(
+    inventory: &HostInventory,
+    files: &InventoryFiles<'_>,
+    report: &mut HostReport,
+) -> Vec<HostEtcd> {
+    let describe = |fields: &Properties| {
+        request_variables(fields, inventory, files);
+        let (engine, name) = (fields.get("engine")?.to_owned(), fields.get("name")?.to_owned());
+        let (start, title) = (Launch::of_container(fields), format!("container {name}"));
+        let mut launch = start.find_program(files, &|it| it.is_etcd(files))?;
+        if matches!(launch.command.get(1).map(String::as_str), Some("grpc-proxy" | "gateway")) {
+            return None;
+        }
+        // Bitnami's script computes this setting, which etcd ignores once it has data.
+        let config = EtcdConfig::without_file(&[], "", &launch.variables);
+        if config.unknown_setting("initial-cluster").is_some() {
+            let name = "ETCD_INITIAL_CLUSTER";
+            launch.variables.retain(|it| it.name != name);
+            launch.variables.extend(EnvVariable::find_last(&start.variables, name).cloned());
+        }
+        let etcd = HostEtcd::from_launch(&title, &launch, files, inventory);
+        let mut etcd = etcd.map_err(|error| report.report_unreadable(&error)).ok()?;
+        // The sources of its variables are paths in the container.
+        etcd.files.retain(|file| launch.variables.iter().all(|it| Path::new(&it.source) != file));
+        let is_temporary =
+            fields.get("auto-remove") == Some("true") || fields.get("task").is_some();
+        let service = (!is_temporary).then(|| Service::Command(container_commands(&engine, &name)));
+        let running = fields.get("status") == Some("running");
+        // A script or a user namespace can change the user, which the data's owner then shows.
+        let owner =
+            etcd.data_owner(inventory).filter(|it| !it.starts_with("0:")).map(str::to_owned);
+        let user = find_user(fields, &launch, files)
+            .map(|user| owner.clone().filter(|_| running).unwrap_or(user));
+        Some(HostEtcd {
+            service,
+            running,
+            was_started: true,
+            owner: owner.or(user.clone()),
+            // A derived image has its own version numbers.
+            version: etcd.version.clone().filter(|it| it.starts_with("3.")),
+            container: Some(EtcdContainer { engine, name, user, fields: fields.clone(), launch }),
+            ..etcd
+        })
+    };
+    inventory.containers.values().filter_map(describe).collect()
+}
+
+/// Requests the values of the variables that the container's command or a script uses.
+fn request_variables(fields: &Properties, inventory: &HostInventory, files: &InventoryFiles<'_>) {
+    let scripts = inventory.image_files.values().chain(inventory.programs.values());
+    let texts = scripts.map(String::as_str).chain(fields.get_all("arg"));
+    for rest in texts.flat_map(|text| text.split('$').skip(1)) {
+        let mut words =
+            rest.trim_start_matches('{').split(|c: char| !c.is_alphanumeric() && c != '_');
+        if let Some(name) = words.next().filter(|name| fields.get_all("env").any(|it| it == *name))
+        {
+            files.request::<()>("variable", &format!("/{name}"));
+        }
+    }
+}
+
+fn find_user(fields: &Properties, launch: &Launch, files: &InventoryFiles<'_>) -> Option<String> {
+    let both = fields.get("user")?;
+    let (user, group) = both.split_once(':').unwrap_or((both, ""));
+    let look_up = |column: usize| {
+        let accounts = files.read_script(&launch.path_on_host("/etc/passwd")?)?;
+        let account = accounts.lines().find(|line| line.split(':').next() == Some(user))?;
+        account.split(':').nth(column)?.parse::<u32>().ok()
+    };
+    let uid = user.parse().ok().or_else(|| look_up(2)).filter(|uid| *uid != 0)?;
+    Some(format!("{uid}:{}", group.parse().ok().or_else(|| look_up(3)).unwrap_or(0)))
+}
+
+impl HostEtcd {
+    /// Its container, if that has its own network. The host may not reach what it advertises.
+    pub fn isolated_container(&self) -> Option<&EtcdContainer> {
+        self.container.as_ref().filter(|it| it.fields.get("network") != Some("host"))
+    }
+
+    /// The URLs at which a client on its host reaches it.
+    pub fn client_urls(&self) -> Vec<String> {
+        match self.isolated_container() {
+            Some(container) => self.listen_urls().filter_map(|it| container.expose(it)).collect(),
+            None => self.config.client_urls(),
+        }
+    }
+
+    pub(super) fn listen_urls(&self) -> impl Iterator<Item = &str> {
+        let urls = self.config.get("listen-client-urls").unwrap_or("http://localhost:2379");
+        urls.split(',').map(str::trim)
+    }
+}
+
+impl EtcdContainer {
+    /// The host's URL for a listen URL: its published port, or else the container's name.
+    fn expose(&self, url: &str) -> Option<String> {
+        let (scheme, port) = (url.split_once("://")?.0, port_of(url)?);
+        let published = self.fields.get_all("port").find_map(|binding| {
+            let (port, ip) = binding.strip_prefix(&format!("{port}/tcp "))?.split_once(' ')?;
+            let ip = match ip.parse() {
+                Ok(IpAddr::V6(Ipv6Addr::UNSPECIFIED)) => Ipv6Addr::LOCALHOST.into(),
+                Ok(IpAddr::V4(Ipv4Addr::UNSPECIFIED)) | Err(_) => Ipv4Addr::LOCALHOST.into(),
+                Ok(ip) => ip,
+            };
+            Some(SocketAddr::new(ip, port.parse().ok().filter(|port| *port != 0)?).to_string())
+        });
+        // No certificate is valid for that name.
+        let named = (self.engine == "docker" && scheme == "http")
+            .then(|| format!("{}{CONTAINER_SUFFIX}:{port}", self.name));
+        Some(format!("{scheme}://{}", published.or(named)?))
+    }
+
+    /// Copies etcd from the image, which a compromised container cannot have changed. It blocks.
+    pub fn copy_etcd(&self, to: &Path) -> Option<()> {
+        let run = |arguments: &[&str]| {
+            let output = Command::new(&self.engine).args(arguments).output().ok()?;
+            output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())
+        };
+        let to = to.to_str()?;
+        let id = run(&["create", "--entrypoint", "none", self.fields.get("image-id")?])?;
+        let copy: &[&str] = if self.engine == "docker" { &["cp", "-L"] } else { &["cp"] };
+        let copy = |path| run(&[copy, &[&format!("{}:{path}", id.trim()), to]].concat());
+        let copied = self.launch.program_paths().into_iter().find_map(copy);
+        run(&["rm", "--volumes", id.trim()]);
+        copied.map(drop)
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,88 @@
+use crate::discover::{HostReport, examine_host, host::tests::answer};
+use std::path::Path;
+
+/// A host with these containers, each a name and further fields, and these other sections.
+fn host(containers: &[(&str, &str)], sections: &[(&str, &str)]) -> HostReport {
+    let containers = Vec::from_iter(containers.iter().map(|(name, fields)| {
+        let common = format!("engine=docker\nid={name}\nname={name}\nmount=/data\t/srv/{name}");
+        (format!("container {name}"), format!("{common}\n{fields}"))
+    }));
+    let all = containers.iter().map(|(heading, text)| (heading.as_str(), text.as_str()));
+    examine_host("h", &answer(&Vec::from_iter(all.chain(sections.iter().copied()))))
+}
+
+const ETCD: &str = "arg=etcd\narg=--data-dir=/data";
+
+#[test]
+fn stopped_container_has_the_settings_of_its_images_scripts() {
+    let library =
+        "join() {\n  export ETCD_NAME=unused\n}\nexport ETCD_DATA_DIR=\"${BASE:-/data}/d\"";
+    for start in [
+        "exec etcd",
+        "EXEC=\"$(command -v etcd)\"\nexec \"${EXEC}\" \"$@\"",
+        "declare -a cmd=(\"etcd\")\nexec \"${cmd[@]}\"",
+    ] {
+        let script = format!(". /lib.sh\nexport ETCD_INITIAL_CLUSTER=\"$(peers)\"\n{start}");
+        let files = [
+            ("image /.image/docker/a/bin/run.sh", script.as_str()),
+            ("image /.image/docker/a/lib.sh", library),
+            ("image /.image/docker/a/etc/passwd", "etcd:x:70:71::/:"),
+        ];
+        let report = host(&[("a", "arg=run.sh\nuser=etcd\nenv=PATH=/sbin:/bin")], &files);
+        assert_eq!(report.findings, [], "{start}");
+        let etcd = report.etcd.unwrap();
+        assert_eq!((etcd.config.name(), etcd.owner.as_deref()), ("default", Some("70:71")));
+        assert_eq!((etcd.data_dir, etcd.files), (Some("/srv/a/d".into()), vec![]));
+    }
+}
+
+#[test]
+fn variable_is_requested_only_if_it_is_used() {
+    let report =
+        host(&[("a", "arg=sh\narg=-c\narg=etcd --data-dir $DIR\nenv=DIR\nenv=TOKEN")], &[]);
+    assert_eq!(report.requests, ["variable /DIR"]);
+    assert_eq!(report.etcd.unwrap().data_dir, None);
+}
+
+#[test]
+fn client_url_is_one_that_the_host_reaches() {
+    for (fields, url) in [
+        ("port=2379/tcp 12379 ", "http://127.0.0.1:12379"),
+        ("port=2379/tcp 2379 10.0.0.1", "http://10.0.0.1:2379"),
+        ("port=2379/tcp  ", "http://a.docker.alt:2379"),
+        ("port=2380/tcp 2379 ", "http://a.docker.alt:2379"),
+        ("network=host", "http://etcd:2379"),
+    ] {
+        let fields = format!("{ETCD}\narg=--advertise-client-urls=http://etcd:2379\n{fields}");
+        assert_eq!(host(&[("a", &fields)], &[]).etcd.unwrap().client_urls(), [url]);
+    }
+}
+
+#[test]
+fn selection_needs_the_endpoint_and_the_data_directory_to_agree() {
+    let published = format!("{ETCD}\nport=2379/tcp 2379 ");
+    let both = [("a", ETCD), ("b", published.as_str())];
+    for (containers, endpoint, dir, expected) in [
+        (&both[..], "localhost:2379", None, Some("container b")),
+        (&both, "http://a.docker.alt:2379", Some("/srv/a"), Some("container a")),
+        (&both, "http://192.0.2.1:2379", Some("/srv/a"), Some("container a")),
+        (&both, "http://192.0.2.1:2379", None, None),
+        (&both, "http://127.0.0.1:2379", Some("/srv/a"), None),
+        // The cluster's own container was removed.
+        (&both[..1], "http://127.0.0.1:2379", Some("/srv/b"), None),
+        (&both[1..], "http://127.0.0.1:2379", Some("/srv/c"), None),
+    ] {
+        let mut report = host(containers, &[]);
+        report.select(&[endpoint.to_owned()], dir.map(Path::new));
+        assert_eq!(report.findings.is_empty(), expected.is_some(), "{:?}", report.findings);
+        assert_eq!(report.etcd.map(|it| it.title).as_deref(), expected, "{endpoint} {dir:?}");
+    }
+}
+
+#[test]
+fn engine_error_is_reported_unless_a_unit_runs_etcd() {
+    let error = ("engine-error docker", "it is not running");
+    let unit = ("unit etcd.service", "[Service]\nExecStart=/usr/bin/etcd --data-dir /d");
+    assert!(host(&[], &[error]).findings[1].to_string().contains("docker: it is not running"));
+    assert_eq!(host(&[], &[error, unit]).findings, []);
+}
