@@ -1,6 +1,6 @@
 # shellcheck shell=bash
 # A real host as kubeadm makes it: Debian with systemd, sshd, containerd and kubelet, a Kubernetes control plane with etcd 3.7,
-# and pods of other kinds beside it. tools/kube/lib.sh sources this.
+# and pods of other kinds beside it. tools/kube/lib.sh sources this; tools/containers/host.sh boots its own disk with it.
 #
 #   apart WORDS...           runs the script once more, among processes and in a network of its own; the rest is for that one
 #   begin_node               a fresh node, in whose cluster nothing is yet; KUBECONFIG names it
@@ -104,7 +104,16 @@ begin_node() {
 }
 
 power_on() {
-  local group setting nspawn libraries=$LIFEBOAT_HOSTS/usr/lib/x86_64-linux-gnu
+  # Neither containers nor kubelet can live on an overlay.
+  boot_node --bind="$NODE/containerd:/var/lib/containerd" --bind="$NODE/kubelet:/var/lib/kubelet" --bind=/dev/kmsg \
+    --bind="$NODE:$NODE:norbind" --bind-ro="$LIFEBOAT_KUBE_ASSETS:/usr/local/bin" --bind-ro="$LIFEBOAT_CONTAINERD:/usr/local/sbin"
+  runs() { find_init && inside ctr version && inside systemctl is-active ssh; }
+  until_true 60 'the node has booted' runs || { tail "$NODE/console" >&2; return 1; }
+}
+
+# boot_node NSPAWN-OPTION...: boots $NODE/disk in the background. `inside` works once find_init has succeeded.
+boot_node() {
+  local group setting libraries=$LIFEBOAT_HOSTS/usr/lib/x86_64-linux-gnu
   ip netns add node
   ip link add node0 type veth peer name eth0 netns node
   ip address add 10.200.0.1/24 dev node0
@@ -128,17 +137,15 @@ power_on() {
   (
     while read -r group; do echo "$BASHPID" >"$group/cgroup.procs"; done <"$NODE/groups"
     export SYSTEMD_NSPAWN_API_VFS_WRITABLE=network
-    # With the libraries of the tree. Neither containers nor kubelet can live on an overlay.
+    # With the libraries of the tree.
     exec "$libraries/ld-linux-x86-64.so.2" --library-path "$libraries:$libraries/systemd" "$LIFEBOAT_HOSTS/usr/bin/systemd-nspawn" \
       --boot --register=no --keep-unit --console=pipe --resolv-conf=off --timezone=off --link-journal=no --quiet \
       --capability=all --system-call-filter='@keyring bpf' --directory="$NODE/disk" --machine="$node_name" --network-namespace-path=/run/netns/node \
-      --bind="$NODE/containerd:/var/lib/containerd" --bind="$NODE/kubelet:/var/lib/kubelet" --bind=/dev/kmsg \
-      --bind="$NODE:$NODE:norbind" --bind-ro="$LIFEBOAT_KUBE_ASSETS:/usr/local/bin" --bind-ro="$LIFEBOAT_CONTAINERD:/usr/local/sbin"
+      "$@"
   ) </dev/null >>"$NODE/console" 2>&1 &
   nspawn=$!
-  runs() { pgrep --parent "$nspawn" --exact systemd >"$NODE/init" && inside ctr version && inside systemctl is-active ssh; }
-  until_true 60 'the node has booted' runs || { tail "$NODE/console" >&2; return 1; }
 }
+find_init() { pgrep --parent "$nspawn" --exact systemd >"$NODE/init"; }
 
 # With its first process the kernel ends all others.
 cut_power() {
