@@ -24,7 +24,7 @@ trap 'exit 130' INT
 parts=()
 for part; do
   case $part in
-    test) parts+=(lint deny deploy e2e variants kube packages fuzz demo) ;;
+    test) parts+=(lint deny deploy e2e variants kube containers packages fuzz demo) ;;
     variants) parts+=(e2e variants) ;;
     e2e | e2e-[0-9]) parts+=(e2e); ! is_exhaustive || parts+=(variants) ;;
     kube-demos) parts+=(etcd api-server console) ;;
@@ -38,7 +38,7 @@ done
 # wanted PART...: whether one of them was requested.
 wanted() { for part; do [[ " ${parts[*]} " != *" $part "* ]] || return 0; done; return 1; }
 
-known=' format lint unit features docs deny deploy e2e variants kube packages fuzz fresh old demo bench etcd sshd control-plane api-server console compiler '
+known=' format lint unit features docs deny deploy e2e variants kube containers packages fuzz fresh old demo bench etcd sshd control-plane api-server console compiler '
 for part in "${parts[@]}"; do
   [[ $known = *" $part "* ]] || { say "unknown part '$part'; the parts are:${known% }"; exit 2; }
 done
@@ -80,14 +80,14 @@ apt_install() {
 }
 
 install_system_packages() {
-  if wanted lint unit features docs deploy e2e kube packages fuzz old demo compiler; then
+  if wanted lint unit features docs deploy e2e kube containers packages fuzz old demo compiler; then
     # Rust needs the C library's start files too, which gcc only recommends.
     [[ $(cc -print-file-name=Scrt1.o 2>/dev/null) = /* ]] || packages+=(gcc libc6-dev)
   fi
   ! wanted fuzz || want_package c++ g++
   ! wanted bench || want_package scp openssh-client # scp runs ssh from its installed path
-  ! wanted e2e old kube packages fresh || want_package debootstrap debootstrap
-  if wanted deploy e2e old kube packages; then
+  ! wanted e2e old kube containers packages fresh || want_package debootstrap debootstrap
+  if wanted deploy e2e old kube containers packages; then
     want_library python3-yaml
     want_package ip iproute2
     want_package pgrep procps
@@ -234,7 +234,7 @@ provide_sshd() {
 # --- what each part needs
 
 have cargo || die "cargo is missing: install Rust with rustup, then run this again"
-if wanted e2e old kube packages fresh; then
+if wanted e2e old kube containers packages fresh; then
   [ "$(id -u)" = 0 ] || have sudo || die "these tests need root or sudo; plain ./test needs neither"
 fi
 mkdir -p "$cache"
@@ -250,12 +250,12 @@ unavailable=()
 ! wanted lint unit features deny deploy e2e old kube packages bench || provide python3 python3
 ! wanted unit features e2e old kube demo bench etcd || provide openssl openssl
 ! wanted unit features e2e old bench || provide zstd zstd pzstd
-! wanted features deploy e2e old kube packages fresh bench console || provide curl curl
+! wanted features deploy e2e old kube containers packages fresh bench console || provide curl curl
 ! wanted unit features e2e old || provide procps kill pkill
 ! wanted e2e old kube || { provide age age age-keygen; provide wget wget; provide openssh-client ssh ssh-keygen; }
 ! wanted deploy || { provide openssh-client ssh ssh-keygen; provide skopeo skopeo; }
 ! wanted console bench || provide age age-keygen
-! wanted unit deploy e2e old kube packages bench || provide xz-utils xz
+! wanted unit deploy e2e old kube containers packages bench || provide xz-utils xz
 ! wanted lint || [ "$(uname -m)" = x86_64 ] || provide shellcheck shellcheck
 ! wanted features demo bench sshd || provide_sshd
 [ ${#unavailable[@]} = 0 ] ||
@@ -273,8 +273,8 @@ if wanted deploy; then
 fi
 
 ! wanted e2e old kube || put LIFEBOAT_ETCD_3_4 debian_etcd bookworm
-! wanted e2e old packages bench || put LIFEBOAT_ETCD_3_5 debian_etcd trixie
-! wanted e2e old kube packages ||
+! wanted e2e old containers packages bench || put LIFEBOAT_ETCD_3_5 debian_etcd trixie
+! wanted e2e old kube containers packages ||
   put LIFEBOAT_HOSTS below tree cached hosts "$(cat tools/install/hosts.sh)" build_hosts
 if wanted e2e old kube bench; then
   put LIFEBOAT_WEED below bin/weed wheels servers
@@ -306,6 +306,8 @@ fi
 ! wanted kube || put LIFEBOAT_CONTAINERD built containerd-2.1
 ! wanted kube || ! is_exhaustive ||
   put LIFEBOAT_CSI cached csi "$(cat tools/install/{csi/*,go-programs.sh,go/kubernetes-1.37.mod})" build_csi
+! wanted containers ||
+  put LIFEBOAT_ENGINES cached engines "$(cat tools/install/engines.sh)" with_mirror retry tools/install/engines.sh
 # A name service module and its C library, which is newer than bookworm's.
 ! wanted packages || put LIFEBOAT_FOREIGN_NSS from_suite trixie libnss-myhostname libc6 libcap2
 ! wanted old || put KUBEBUILDER_ASSETS old_kubernetes

@@ -1,0 +1,4 @@
+#!/bin/bash
+# shellcheck source=/dev/null
+. /opt/bitnami/scripts/etcd-env.sh
+exec etcd "$@"

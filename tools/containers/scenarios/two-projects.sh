@@ -1,0 +1,41 @@
+# shellcheck shell=bash
+# Two etcds with the same cluster ID and member ID. Only the chosen one is read or changed.
+require_test_host || exit
+lose_and_recover() {
+  compose apisix down --volumes
+  compose apisix up --detach
+  follow_status
+  has_keys a
+  follow_hint 0 'lifeboat recover commit'
+}
+build_plain_image
+build_bitnami_image
+start_project milvus
+start_project apisix
+other=$(endpoint_of milvus-etcd) started=$(inspect milvus-etcd State.StartedAt)
+endpoint=$other put_keys x y z
+put_keys a
+protect --endpoints 127.0.0.1:2379
+expect 0 grep fill-from /etc/lifeboat/lifeboat.yaml
+prints "$(volume_path apisix_data)/data"
+expect 0 lifeboat doctor
+lose_and_recover
+endpoint=$other has_keys x y z
+
+say 'the chosen etcd is stopped, and only the other runs'
+compose apisix stop
+rm -r "$(volume_path apisix_data)/data/member"
+expect '1|3' lifeboat doctor
+does_not_print milvus
+follow_cure
+has_keys a
+follow_hint 0 'lifeboat recover commit'
+endpoint=$other has_keys x y z
+
+say 'the other etcd is stopped'
+compose milvus stop
+before=$(checksums /srv/milvus)
+expect 0 lifeboat doctor
+lose_and_recover
+equal "$(checksums /srv/milvus)" "$before"
+equal "$(inspect milvus-etcd State.StartedAt)" "$started"
