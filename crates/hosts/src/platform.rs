@@ -22,6 +22,21 @@ pub fn is_recoverable(platform: Platform) -> bool {
     platform.is_rancher() || platform == Platform::K0s
 }
 
+/// The admin kubeconfig of a recoverable platform, or of kubeadm if there is none.
+pub fn admin_kubeconfig(installation: Option<&Installation>) -> PathBuf {
+    match installation {
+        None => "/etc/kubernetes/admin.conf".into(),
+        Some(k0s) if k0s.platform == Platform::K0s => k0s.dir.join("pki/admin.conf"),
+        Some(rancher) => format!("/etc/rancher/{0}/{0}.yaml", rancher.platform.id()).into(),
+    }
+}
+
+/// The admin kubeconfigs of default installations.
+pub fn default_admin_kubeconfigs() -> impl Iterator<Item = PathBuf> {
+    let all = [None, Some(Platform::K3s), Some(Platform::Rke2), Some(Platform::K0s)];
+    all.into_iter().map(|it| admin_kubeconfig(it.map(|it| Installation::new(it, "")).as_ref()))
+}
+
 /// How to replace one member while the others have quorum.
 pub fn replace_advice(platform: Platform) -> &'static str {
     match platform {

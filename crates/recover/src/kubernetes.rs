@@ -10,7 +10,7 @@ use crate::{
     run::{RecoveryRun, RunError},
     setup::{Addresses, HostSetup},
 };
-use hosts::{platform::Platform, spec::ResolvedHost};
+use hosts::{platform::admin_kubeconfig, spec::ResolvedHost};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, path::PathBuf};
 use units::Revision;
@@ -124,12 +124,7 @@ impl RecoveryPlan {
     }
 
     fn to_kubernetes_question(&self, host: &ResolvedHost) -> KubernetesQuestion {
-        let kubeconfig = match self.setup_of(host).and_then(|it| it.platform.as_ref()) {
-            None => "/etc/kubernetes/admin.conf".into(),
-            Some(k0s) if k0s.platform == Platform::K0s => k0s.dir.join("pki/admin.conf"),
-            Some(k3s) if k3s.platform == Platform::K3s => "/etc/rancher/k3s/k3s.yaml".into(),
-            Some(_) => "/etc/rancher/rke2/rke2.yaml".into(),
-        };
+        let kubeconfig = admin_kubeconfig(self.setup_of(host).and_then(|it| it.platform.as_ref()));
         let api = host.clients.iter().find(|it| it.service.name() == API_SERVER);
         let server = api.and_then(|it| it.ready.as_ref()?.rsplit_once('/'));
         let replaced = || self.setups.values().filter_map(|it| it.replaces.as_ref());

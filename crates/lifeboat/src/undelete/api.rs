@@ -9,7 +9,7 @@ use crate::{
 use etcd_schema::KeyValue;
 use history::RestorePoint;
 use inspect::{Selection, View};
-use std::{env, path::Path};
+use std::{env, path::PathBuf};
 use tokio::sync::OnceCell;
 use undelete::{
     Action, Backup, Plan, Target,
@@ -36,20 +36,12 @@ const FAILURE_HINTS: [(&str, &str); 4] = [
     ),
 ];
 
-/// Those of kubeadm, k3s, RKE2 and k0s.
-const ADMIN_KUBECONFIGS: [&str; 4] = [
-    "/etc/kubernetes/admin.conf",
-    "/etc/rancher/k3s/k3s.yaml",
-    "/etc/rancher/rke2/rke2.yaml",
-    "/var/lib/k0s/pki/admin.conf",
-];
-
 /// Returns and reports this control plane's kubeconfig, if kubectl would find no configuration.
-pub(super) fn find_admin_kubeconfig<'a>() -> Option<&'a Path> {
+pub(super) fn find_admin_kubeconfig() -> Option<PathBuf> {
     let is_set = |name| env::var_os(name).is_some_and(|it| !it.is_empty());
     let has_own = ["KUBECONFIG", "KUBERNETES_SERVICE_HOST"].into_iter().any(is_set)
         || env::home_dir().is_some_and(|it| it.join(".kube/config").exists());
-    let file = ADMIN_KUBECONFIGS.into_iter().map(Path::new).find(|it| !has_own && it.exists())?;
+    let file = hosts::platform::default_admin_kubeconfigs().find(|it| !has_own && it.exists())?;
     info_line!("using this host's admin kubeconfig, {}", file.display());
     Some(file)
 }
@@ -62,9 +54,10 @@ impl UndeleteArgs {
     ) -> Result<(), Failure> {
         // Loaded on first use, so that plain etcd keys are reported before a missing kubeconfig.
         let client = OnceCell::new();
-        let (file, name) = (self.kubeconfig.as_deref(), self.context.as_deref());
+        let name = self.context.as_deref();
+        let file = || self.kubeconfig.clone().or_else(find_admin_kubeconfig);
         let connect =
-            || client.get_or_try_init(|| Client::new(file.or_else(find_admin_kubeconfig), name));
+            || client.get_or_try_init(async || Client::new(file().as_deref(), name).await);
         let find = async |view: &View, keys: &[KeyValue<'_>]| -> Result<_, Failure> {
             if keys.iter().all(|kv| view.locate(kv.key).is_none()) {
                 return Ok(None);

@@ -210,6 +210,7 @@ impl UndoArgs {
         use undelete::api::{Client, dry_run, read_live};
 
         let admin = self.kubeconfig.is_none().then(api::find_admin_kubeconfig).flatten();
+        let admin = admin.as_deref();
         let mut kubectl_flags =
             repeat_flags::<Self>(|flag| ["kubeconfig", "context"].contains(&flag));
         kubectl_flags.extend(admin.map(|it| format!(" --kubeconfig {}", it.display())));
