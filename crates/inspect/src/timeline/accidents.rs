@@ -240,9 +240,9 @@ fn choose_arguments<'a>(
 /// Names an object, a namespace, a CRD or a Helm release, if all deletions are parts of its own.
 fn name_if_it_covers(root: &Deletion, deletions: &[&Deletion]) -> Option<String> {
     let object = root.object.as_ref()?;
-    let release = object.release().filter(|_| !root.is_routine && root.release.is_some());
+    let release = object.release().filter(|_| !root.is_routine && root.old.release.is_some());
     let is_part = |it: &Deletion| match (&release, object.group_name()) {
-        (Some(_), _) => it.release == root.release,
+        (Some(_), _) => it.old.release == root.old.release,
         _ if !object.is_container() => false,
         (None, Some(name)) => Place::of(it) == Place::Namespace(name),
         (None, None) => it.object.as_ref().is_some_and(|it| it.resource == object.name),

@@ -41,8 +41,6 @@ pub struct Deletion {
     written_at: i64,
     /// The earliest revision that has it exactly as it was before the first step.
     complete_at: i64,
-    create_revision: i64,
-    pub(super) release: Option<u32>,
     /// The revision at which its key was next created.
     pub(super) recreated_at: Option<i64>,
     /// Whether its key had been deleted before, in the data that was read.
@@ -82,7 +80,7 @@ impl Timeline {
                 } else if change.kind == ChangeKind::Modified && !change.when.is_in_gap {
                     // This ends an operation whose start was not read.
                     let own =
-                        deletions.iter_mut().flatten().filter(|it| it.release == Some(release));
+                        deletions.iter_mut().flatten().filter(|it| it.old.release == Some(release));
                     for it in own.filter(|it| is_within(&it.start, &change.when, HELM_PAUSE_MAX)) {
                         it.is_start_known &= !change.old.is_some_and(|old| old.is_pending);
                     }
@@ -117,7 +115,7 @@ impl Timeline {
             deletion.recreated_at = current.map(|kv| kv.create_revision);
             if let Some(earlier) = latest.insert(deletion.key.clone(), at) {
                 deletion.is_repeated = true;
-                deletions[earlier].recreated_at = Some(deletions[at].create_revision);
+                deletions[earlier].recreated_at = Some(deletions[at].old.create_revision);
             }
         }
         deletions.sort_by_key(|it| it.start.position());
@@ -176,8 +174,6 @@ impl Deletion {
                 true => first.when.before.revision.0,
                 false => old.mod_revision,
             },
-            create_revision: old.create_revision,
-            release: old.release,
             recreated_at: None,
             is_repeated: false,
             is_uninstall: parent.is_none()
@@ -209,7 +205,8 @@ impl Deletion {
 
     /// Returns true if the state before another change has the deleted key.
     pub fn is_undone_before(&self, other: &Occurrence) -> bool {
-        self.start.position() >= other.position() && self.create_revision <= other.before.revision.0
+        self.start.position() >= other.position()
+            && self.old.create_revision <= other.before.revision.0
     }
 
     /// Returns true if the state before `self` also has the keys of a group that follows it, and no

@@ -148,7 +148,7 @@ fn add_deletions(groups: &mut [Group], deletions: Vec<Deletion>) -> Vec<Deletion
         };
         let container = deletion.object.as_ref().filter(|it| it.is_container());
         let is_single = !deletion.is_uninstall && container.is_none();
-        let operation = operations.get(&(start.position(), deletion.release)).copied();
+        let operation = operations.get(&(start.position(), deletion.old.release)).copied();
         let found = match &deletion.parent {
             Some(parent) => containers.get(&name_of(parent)).copied().flatten(),
             None if is_single => {
