@@ -1,33 +1,24 @@
 //! Inspects a host before anything is decided: one script that changes nothing, and the reader of its answer.
 //!
-//! The answer has lines of `key value`. What a host could not find out is left out, never guessed.
+//! Each fact is a [section](crate::inventory). What a host could not find out is left out, never guessed.
 
-use crate::{
-    service::{PodContainers, ServiceScript, unit_name},
-    shell::{ScriptFrame, quote, quote_path},
-    spec::{ResolvedHost, Service},
-};
+use crate::{inventory::parse_sections, service::PodContainers, spec::ResolvedHost};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::BTreeMap,
-    fmt::Write as _,
     path::{Path, PathBuf},
 };
 
 mod directory;
 mod manifests;
-mod open_data;
 mod runs;
+mod script;
 
 pub use directory::EtcdDirectory;
 use manifests::PodsAnswer;
 pub use manifests::RivalManifest;
-pub use open_data::{describe_other_data_dir, find_open_data_dir};
-pub use runs::{PlacedRun, REPLACING, RunClaim, RunOutcome, query_placed_run};
-
-/// The tools without which steps fail. Those that steps can do without are not listed.
-const TOOLS: [&str; 8] =
-    ["sha256sum", "tee", "mkfifo", "stat", "readlink", "sync", "sleep", "date"];
+pub use runs::{PlacedRun, REPLACING, RunClaim, RunOutcome};
+pub use script::{find_open_data_dir, inspection_script, query_placed_run, query_script};
 
 /// What a host is like, as far as a plan depends on it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -88,181 +79,17 @@ pub struct HostFacts {
     pub missing_files: Vec<String>,
 }
 
-/// The script whose answer [`parse_answer`] reads.
-pub fn inspection_script(host: &ResolvedHost, frame: &ScriptFrame<'_>) -> String {
-    let mut text = String::from(
-        "say() { printf '%s %s\\n' \"$1\" \"$2\"; }\n\
-         say uid \"$(id -u)\"\n\
-         say machine \"$(uname -m)\"\n\
-         say clock \"$(date +%s.%N)\"\n",
-    );
-    for tool in TOOLS {
-        let _ = writeln!(text, "command -v {tool} >/dev/null || say missing-tool {tool}");
-    }
-    let run_dir = frame.run_dir();
-    text += &directory::inspect_directories(host, &run_dir);
-    text += &manifests::read_manifests(host, &run_dir);
-    inspect_service(&mut text, "service", &host.service, &run_dir);
-    let clients = host.clients.iter().map(|client| &client.service);
-    for client in clients.clone() {
-        inspect_service(&mut text, "client", client, &run_dir);
-    }
-    for service in clients.chain([&host.service]) {
-        text += &ServiceScript::new(service, &run_dir).find_missing_commands();
-    }
-    text += &find_open_data_dir(host);
-    inspect_unit(&mut text, &host.service);
-    inspect_version(&mut text, &host.service, &run_dir);
-    // Links are followed, as in the third line of the lock.
-    let _ = writeln!(
-        text,
-        "at={at}\ndata=$(readlink -f \"$at\" 2>/dev/null) || data=$at",
-        at = quote_path(&host.data_dir)
-    );
-    text += &runs::query_locks(&frame.lock_path(), &host.state_dir, "\"$data\"");
-    text += &query_placed_run(&host.state_dir, "\"$data\"");
-    check_owner(&mut text, host);
-    inspect_files(&mut text, host);
-    text
-}
-
-/// Asks whether the host knows the owner of the new data, and whether commands run as that user.
-/// Numbers are always valid.
-fn check_owner(text: &mut String, host: &ResolvedHost) {
-    let Some(owner) = &host.owner else { return };
-    if host.ssh.sudo == Some(false) {
-        let user = quote(owner.split(':').next().unwrap_or_default());
-        let _ = writeln!(
-            text,
-            "case {user} in \"$(id -u)\" | \"$(id -un 2>/dev/null)\") say runs-as-owner yes ;; esac"
-        );
-    }
-    for (name, kind) in owner.split(':').zip(["user", "group"]) {
-        let ask = match kind {
-            "user" => "id -u --",
-            _ => "! command -v getent >/dev/null || getent group --",
-        };
-        if name.parse::<u32>().is_err() {
-            let name = quote(name);
-            let _ = writeln!(
-                text,
-                "{{ {ask} {name}; }} >/dev/null 2>&1 || say unknown-owner \"{kind} \"{name}"
-            );
-        }
-    }
-}
-
-fn inspect_service(text: &mut String, key: &str, service: &Service, run_dir: &str) {
-    let shell = ServiceScript::new(service, run_dir);
-    let known = shell.test_is_known();
-    let running = match service {
-        // What its containers are called stands in its manifest, which is read with the answer.
-        Service::StaticPod(manifest) => format!("running={}", quote_path(manifest)),
-        Service::Systemd(_) | Service::Command(_) => {
-            format!("if {}; then running=yes; else running=no; fi", shell.test_is_running())
-        }
-    };
-    let _ = writeln!(
-        text,
-        "if {known}; then known=yes; else known=no; fi\n{running}\nsay {key} \"$known $running\""
-    );
-}
-
-/// Asks systemd whether etcd starts when the host boots, and as which user: where etcd has never run, the new data get that owner.
-fn inspect_unit(text: &mut String, service: &Service) {
-    let Service::Systemd(name) = service else { return };
-    let unit = quote(&unit_name(name));
-    let _ = writeln!(
-        text,
-        "[ \"$(systemctl is-enabled {unit} 2>/dev/null)\" != disabled ] || say service-disabled yes\n\
-         user=$(systemctl show -p User {unit} | sed -n 's/^User=//p')\n\
-         group=$(systemctl show -p Group {unit} | sed -n 's/^Group=//p')\n\
-         case $group in\n\
-         '') group=$(id -g \"$user\" 2>/dev/null) ;;\n\
-         *[!0-9]*) group=$(getent group \"$group\" | cut -d: -f3) ;;\n\
-         esac\n\
-         case $user in *[!0-9]*) user=$(id -u \"$user\" 2>/dev/null) ;; esac\n\
-         [ -z \"$user\" ] || [ -z \"$group\" ] || say service-owner \"$user:$group\""
-    );
-}
-
-/// Shell function: prints the version of a program, if it is etcd. Only a binary of that name is run, and not for long: a start script that
-/// ignores its arguments would start the stopped member.
-pub(crate) const VERSION_OF: &str = r#"version_of() {
-case $1 in */etcd) ;; *) return 0 ;; esac
-[ -f "$1" ] && [ -x "$1" ] && [ "$(head -c 4 "$1" | tail -c 3)" = ELF ] && command -v timeout >/dev/null || return 0
-timeout 5 "$1" --version </dev/null 2>/dev/null | sed -n 's/^etcd Version: //p'
-}
-"#;
-
-fn inspect_version(text: &mut String, service: &Service, run_dir: &str) {
-    let of_image = r"s/.*[/ ]etcd:v\{0,1\}\([0-9][0-9]*\.[0-9][0-9]*\.[0-9][0-9]*\).*/\1/p";
-    let ask = match service {
-        // Where a container is started, the image's tag has the version.
-        Service::Systemd(name) => format!(
-            "{VERSION_OF}start=$(systemctl show -p ExecStart {} | head -n 1)\n\
-             bin=$(printf '%s\\n' \"$start\" | sed -n 's/.*path=\\([^ ;]*\\).*/\\1/p')\n\
-             version=$(printf '%s\\n' \"$start\" | sed -n '{of_image}')\n\
-             [ -n \"$version\" ] || version=$(version_of \"$bin\")",
-            quote(&unit_name(name))
-        ),
-        Service::StaticPod(_) => format!(
-            "version=$(sed -n 's/.*image:.*etcd:v\\{{0,1\\}}\\([0-9][0-9.]*\\).*/\\1/p' \"$({})\" 2>/dev/null | head -n 1)",
-            ServiceScript::new(service, run_dir).print_manifest_path()
-        ),
-        // A command may start any program.
-        Service::Command(_) => "version=".to_owned(),
-    };
-    let _ = writeln!(text, "{ask}\n[ -z \"$version\" ] || say etcd-version \"$version\"");
-}
-
-fn inspect_files(text: &mut String, host: &ResolvedHost) {
-    let tls = &host.certificates;
-    let named = [&tls.ca, &tls.cert, &tls.key, &host.password_file, &host.server_certificate];
-    for file in named.into_iter().flatten() {
-        let file = quote_path(file);
-        let _ = writeln!(text, "[ -r {file} ] || say missing-file {file}");
-    }
-    for (key, cert) in [("", &tls.cert), ("server-", &host.server_certificate)] {
-        let Some(cert) = cert else { continue };
-        let _ = writeln!(
-            text,
-            "ends=$(openssl x509 -enddate -noout -in {} 2>/dev/null | sed -n 's/^notAfter=//p')\n\
-             [ -z \"$ends\" ] || say {key}certificate-ends \"$ends\"",
-            quote_path(cert)
-        );
-    }
-    let (Some(cert), Some(member)) = (&host.server_certificate, &host.member) else { return };
-    let urls = member.peer_urls.iter().chain(&member.client_urls);
-    for url in
-        urls.filter_map(|url| url::Url::parse(url).ok()).filter(|url| url.scheme() == "https")
-    {
-        let Some(name) = url.host() else { continue };
-        let (check, name) = match name {
-            url::Host::Domain(name) => ("checkhost", name.to_owned()),
-            url::Host::Ipv4(address) => ("checkip", address.to_string()),
-            url::Host::Ipv6(address) => ("checkip", address.to_string()),
-        };
-        let name = quote(&name);
-        let _ = writeln!(
-            text,
-            "case \"$(openssl x509 -noout -{check} {name} -in {} 2>/dev/null)\" in *NOT*) say name-not-in-certificate {name} ;; esac",
-            quote_path(cert)
-        );
-    }
+/// Describes [`HostFacts::data_elsewhere`].
+pub fn describe_other_data_dir(other: &Path, host: &ResolvedHost) -> String {
+    let (other, ours) = (other.display(), host.data_dir.display());
+    format!("the running etcd uses data directory {other}, not {ours}")
 }
 
 /// Reads the script's answer. `asked` and `answered` are our times before and after: a host's clock between them is right.
 pub fn parse_answer(answer: &str, asked: f64, answered: f64) -> HostFacts {
     let mut facts = HostFacts::default();
     let (mut pods, mut service, mut clients) = (PodsAnswer::default(), None, Vec::new());
-    for line in answer.lines() {
-        if let (Some(line), Some((_, text))) = (line.strip_prefix("| "), pods.files.last_mut()) {
-            text.push_str(line);
-            text.push('\n');
-            continue;
-        }
-        let (key, value) = line.split_once(' ').unwrap_or((line, ""));
+    for (key, value, text) in parse_sections(answer) {
         let value = value.trim();
         match key {
             "uid" => facts.root = value == "0",
@@ -274,9 +101,9 @@ pub fn parse_answer(answer: &str, asked: f64, answered: f64) -> HostFacts {
             "missing-command" => facts.missing_commands.push(value.to_owned()),
             "data-elsewhere" => facts.data_elsewhere = Some(value.into()),
             "stopped-pod" => pods.stopped.push(value.into()),
-            "manifest" => pods.files.push((value.into(), String::new())),
-            "containers" => pods.containers = Some(value.to_owned()),
-            "process" => pods.processes.push(value.to_owned()),
+            "pod-file" => pods.files.push((value.into(), text)),
+            "cri-containers" => pods.containers = Some(text),
+            "process-name" => pods.processes.push(value.to_owned()),
             "missing-tool" => facts.missing_tools.push(value.to_owned()),
             "unknown-owner" => facts.unknown_owners.push(value.to_owned()),
             "missing-file" => facts.missing_files.push(value.to_owned()),
@@ -352,8 +179,13 @@ fn known_and_running(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::spec::ClusterSpec;
+    use crate::{shell::ScriptFrame, spec::ClusterSpec};
     use std::process::Command;
+
+    fn script_of(calls: &str) -> String {
+        let frame = ScriptFrame { run: "r1", label: "m1", state_dir: Path::new("/"), claim: None };
+        query_script(&frame, calls)
+    }
 
     #[test]
     fn this_machine_tells_what_is_in_its_folders() {
@@ -373,7 +205,7 @@ hosts: [{{host: h, member: {{name: m1, peer-urls: ['http://h:2380']}}}}]",
         .unwrap();
         let host = &spec.resolve_hosts()[0];
         let frame = ScriptFrame { run: "r1", label: "m1", state_dir: folder.path(), claim: None };
-        let text = frame.read_only_script(&inspection_script(host, &frame));
+        let text = inspection_script(host, &frame);
         let output = Command::new("sh").arg("-c").arg(&text).output().unwrap();
         let errors = String::from_utf8_lossy(&output.stderr);
         let facts = parse_answer(&String::from_utf8(output.stdout).unwrap(), 0.0, 0.0);
@@ -402,8 +234,7 @@ hosts: [{{host: h, member: {{name: m1, peer-urls: ['http://h:2380']}}}}]",
         )
         .unwrap();
         (spec.etcd.data_dir, spec.etcd.wal_dir) = (Some(path.to_owned()), wal_dir);
-        let mut text = "set -u\nsay() { printf '%s %s\\n' \"$1\" \"$2\"; }\n".to_owned();
-        text += &directory::inspect_directories(&spec.resolve_hosts()[0], "/run");
+        let text = script_of(&script::inspect_directories(&spec.resolve_hosts()[0], "/run"));
         let text = text.replace("/etc/fstab", fstab);
         let output = Command::new("sh").arg("-c").arg(text).output().unwrap();
         assert_eq!(String::from_utf8_lossy(&output.stderr), "");
@@ -535,15 +366,14 @@ hosts: [{{host: h, member: {{name: m1, peer-urls: ['http://h:2380']}}}}]",
         assert!(made.status.success(), "{made:?}");
         let mut spec = ClusterSpec::parse(
             "cluster: c
-hosts: [{host: h, member: {name: m1, peer-urls: ['https://m1:2380', 'https://m2:2380'], client-urls: ['https://10.0.0.1:2379', 'https://10.0.0.2:2379']}}]",
+hosts: [{host: h, member: {name: m1, peer-urls: ['https://m1:2380', 'https://m2:2380'], client-urls: ['https://10.0.0.1:2379', 'https://10.0.0.2:2379', 'https://[fd00::2]:2379']}}]",
         )
         .unwrap();
         spec.etcd.server_certificate = Some(cert);
-        let mut text = "say() { printf '%s %s\\n' \"$1\" \"$2\"; }\n".to_owned();
-        inspect_files(&mut text, &spec.resolve_hosts()[0]);
+        let text = script_of(&script::inspect_files(&spec.resolve_hosts()[0]));
         let output = Command::new("sh").arg("-c").arg(text).output().unwrap();
         let facts = parse_answer(&String::from_utf8(output.stdout).unwrap(), 0.0, 0.0);
-        assert_eq!(facts.names_not_in_certificate, ["m2", "10.0.0.2"]);
+        assert_eq!(facts.names_not_in_certificate, ["m2", "10.0.0.2", "fd00::2"]);
         assert!(facts.server_certificate_ends.is_some() && facts.missing_files.is_empty());
     }
 
@@ -555,8 +385,7 @@ hosts: [{host: h, member: {name: m1, peer-urls: ['https://m1:2380', 'https://m2:
             )
             .unwrap();
             spec.etcd.owner = Some(owner.parse().unwrap());
-            let mut text = "say() { printf '%s %s\\n' \"$1\" \"$2\"; }\n".to_owned();
-            super::check_owner(&mut text, &spec.resolve_hosts()[0]);
+            let text = script_of(&script::check_owner(&spec.resolve_hosts()[0]));
             let output = Command::new("sh").arg("-c").arg(text).output().unwrap();
             parse_answer(&String::from_utf8(output.stdout).unwrap(), 0.0, 0.0).unknown_owners
         };
@@ -568,15 +397,17 @@ hosts: [{host: h, member: {name: m1, peer-urls: ['https://m1:2380', 'https://m2:
 
     #[test]
     fn times_are_read_without_gnu_date() {
-        let ahead = |clock: &str| parse_answer(&format!("clock {clock}"), 100.5, 101.0).clock_ahead;
+        let ahead =
+            |clock: &str| parse_answer(&format!("@clock {clock}"), 100.5, 101.0).clock_ahead;
         assert_eq!((ahead("100.%N"), ahead("100."), ahead("121.%N")), (0.0, 0.0, 20.0));
         assert_eq!(parse_openssl_time("Jan  2 00:00:01 1970 GMT"), Some(86_401));
     }
 
     #[test]
     fn what_is_not_understood_is_left_out() {
-        let ahead = |clock: &str| parse_answer(&format!("clock {clock}"), 100.0, 110.0).clock_ahead;
+        let ahead =
+            |clock: &str| parse_answer(&format!("@clock {clock}"), 100.0, 110.0).clock_ahead;
         assert_eq!((ahead("95.5"), ahead("105"), ahead("112")), (-4.5, 0.0, 2.0));
-        assert_eq!(parse_answer("hello\n\nwal\nclock soon\n", 0.0, 0.0), HostFacts::default());
+        assert_eq!(parse_answer("hello\n\n@wal\n@clock soon\n", 0.0, 0.0), HostFacts::default());
     }
 }

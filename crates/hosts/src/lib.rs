@@ -6,6 +6,7 @@
 //! | [`ssh`], [`transfer`] | run scripts and copy files through the user's own `ssh` |
 //! | [`shell`], [`service`] | shell code: quoting, steps, and starting and stopping services |
 //! | [`facts`] | the state of a host that a cluster file describes |
+//! | [`inventory`] | the shell functions and the output format of both `discover` and `facts` |
 //! | [`platform`] | Kubernetes distributions that run etcd, and their restore procedures |
 //!
 //! **Invariants:** discovery and inspection change nothing on a host, and their results are pure
@@ -13,6 +14,7 @@
 
 pub mod discover;
 pub mod facts;
+pub mod inventory;
 pub mod platform;
 pub mod service;
 pub mod shell;

@@ -172,12 +172,7 @@ impl<'a> ServiceScript<'a> {
         let named =
             [("start", &commands.start), ("stop", &commands.stop), ("running", &commands.running)];
         let look = |(name, text): (&str, &String)| {
-            let word = program_of_command(text)?;
-            let is_there = match word.contains('/') {
-                true => format!("[ -x {word} ]"),
-                false => format!("command -v {word} >/dev/null 2>&1"),
-            };
-            Some(format!("{is_there} || say missing-command '{name} {word}'\n"))
+            Some(format!("check_program {name} {}\n", program_of_command(text)?))
         };
         named.into_iter().filter_map(look).collect()
     }
@@ -384,11 +379,11 @@ mod tests {
             running: "test -e /".to_owned(),
         });
         let look = ServiceScript::new(&service, "/r").find_missing_commands();
-        let text = format!("say() {{ echo \"$1 $2\"; }}\n{look}");
+        let text = [crate::inventory::COMMON, include_str!("facts/host.sh"), &look].concat();
         let output = Command::new("sh").arg("-c").arg(text).output().unwrap();
         assert_eq!(
             String::from_utf8(output.stdout).unwrap(),
-            "missing-command start /no/such/start\nmissing-command stop no-such-stop\n"
+            "\n@missing-command start /no/such/start\n\n@missing-command stop no-such-stop\n"
         );
     }
 

@@ -317,7 +317,7 @@ mod tests {
         fn facts(&self, plan: &RecoveryPlan) -> facts::HostFacts {
             let host = &plan.hosts()[0];
             let frame = ScriptFrame { claim: None, ..plan.script_frame(host) };
-            let (_, answer) = sh(&frame.read_only_script(&facts::inspection_script(host, &frame)));
+            let (_, answer) = sh(&facts::inspection_script(host, &frame));
             facts::parse_answer(&answer, 0.0, 0.0)
         }
     }

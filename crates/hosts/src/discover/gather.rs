@@ -1,22 +1,15 @@
 //! Everything that `gather.sh` prints about a host, read into one structure.
 //!
-//! ```text
-//!   @unit etcd.service          a kind and a name
-//!   |[Service]                  then text, each line behind a bar, so that no text can be taken for a heading
-//!   |ExecStart=/usr/bin/etcd
-//!   @end                        without it, the answer was cut off
-//! ```
-//!
 //! The script only reads, and prints nothing secret: values of variables that are called a password or a secret are removed on the host
 //! already, of other variables only etcd's are printed, and no key is opened.
 
-use crate::facts::VERSION_OF;
+use crate::inventory::{COMMON, parse_sections};
 use crate::shell::quote;
 use etcd_launch::{MountTable, Properties};
 use std::collections::BTreeMap;
 use std::path::Path;
 
-/// The script. It expects the variable `more` and the function `version_of` to be defined before it.
+/// The script. It expects the variable `more` and [`COMMON`] to be defined before it.
 const SCRIPT: &str = concat!(include_str!("containers.sh"), include_str!("gather.sh"));
 /// A longer answer is refused. This has room for a hundred files of the size at which the script cuts them.
 pub(super) const ANSWER_BYTES_MAX: u64 = 26 << 20;
@@ -68,7 +61,7 @@ pub struct HostInventory {
     pub mountinfo: BTreeMap<String, String>,
     /// The etcds that run.
     pub processes: BTreeMap<String, EtcdProcess>,
-    /// Directories that may be etcd's: owner, mode, and whether there is a `member` in them.
+    /// Directories that may be etcd's: owner, and whether there is a `member` in them.
     pub directories: BTreeMap<String, Properties>,
     /// etcd's certificates, and those beside them: issuer, uses and key.
     pub certificates: BTreeMap<String, Properties>,
@@ -91,33 +84,22 @@ pub struct EtcdProcess {
 pub(super) fn gather_script<'a>(more: impl IntoIterator<Item = &'a str>) -> String {
     let is_one = |wanted: &&str| wanted.contains(" /") && !wanted.contains(char::is_control);
     let more: Vec<_> = more.into_iter().filter(is_one).collect();
-    format!("more={}\n{VERSION_OF}{SCRIPT}", quote(&more.join("\n")))
+    format!("more={}\n{COMMON}{SCRIPT}", quote(&more.join("\n")))
 }
 
 impl HostInventory {
     /// Reads what the script printed.
     pub fn parse(answer: &str) -> Result<Self, GatherError> {
         let mut inventory = Self::default();
-        let mut heading = None;
-        let mut text = String::new();
-        for line in answer.lines() {
-            if let Some(next) = line.strip_prefix('@') {
-                if let Some(heading) = heading.replace(next) {
-                    inventory.add_section(heading, &std::mem::take(&mut text));
-                }
-            } else if let Some(line) = line.strip_prefix('|') {
-                text.push_str(line);
-                text.push('\n');
-            }
-        }
-        match heading {
-            Some("end") => Ok(inventory),
+        let sections = parse_sections(answer);
+        sections.iter().for_each(|(kind, name, text)| inventory.add_section(kind, name, text));
+        match sections.last() {
+            Some(("end", ..)) => Ok(inventory),
             _ => Err(GatherError::Cut { lines: answer.lines().count() }),
         }
     }
 
-    fn add_section(&mut self, heading: &str, text: &str) {
-        let (kind, name) = heading.split_once(' ').unwrap_or((heading, ""));
+    fn add_section(&mut self, kind: &str, name: &str, text: &str) {
         let (name, lines) = (name.to_owned(), || text.lines().map(str::to_owned));
         match kind {
             "system" => self.system = Properties::parse(text),

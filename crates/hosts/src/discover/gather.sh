@@ -1,11 +1,9 @@
-# shellcheck shell=sh disable=SC2010,SC2154 # `more` and `version_of` are set before this text
+# shellcheck shell=sh disable=SC2010,SC2154 # `more` and inventory/common.sh precede this text
 # Tells how etcd runs on this host. Reads only. Nothing secret is printed: see redact.
 #
 # `more`, set before this text, names what else to look at, one a line: "file PATH", "variables PATTERN", "lines PATH",
 # "program PATH", "directory PATH", "platform PATH", "version PATH", "image PATH", "variable /NAME".
 # "only PATH" omits the processes of etcd that do not have this file open.
-#
-# What it prints: lines "@KIND NAME", each followed by lines of text behind a bar. The last line is "@end".
 export LC_ALL=C
 
 # Passwords in URLs; values of whatever is called a password or a secret; the same of pairs in manifests.
@@ -17,9 +15,7 @@ redact() {
     -e "s/(([Pp][Aa][Ss][Ss][Ww]|[Ss][Ee][Cc][Rr][Ee][Tt])[A-Za-z0-9_-]*[\"']?[=:][[:space:]]*)(\"[^\"]*\"|'[^']*'|[^[:space:]\"']+)/\\1(redacted)/g" \
     -e '/name:.*([Pp][Aa][Ss][Ss][Ww]|[Ss][Ee][Cc][Rr][Ee][Tt])/{n;s/(value:).*/\1 (redacted)/;}'
 }
-body() { redact | sed 's/^/|/'; echo; }
-section() { printf '\n@%s\n' "$*"; }
-have() { command -v "$1" >/dev/null 2>&1; }
+body() { redact | raw_body; }
 
 # Everything that was read, to find paths in.
 pool=
@@ -38,7 +34,6 @@ $1 $2
   shown="$shown$1 $2
 "
 }
-text() { head -c 262144 "$1" 2>/dev/null | tr -d '\0'; }
 
 file() { # PATH
   is_new file "$1" && [ -f "$1" ] && [ -r "$1" ] || return 0
@@ -104,12 +99,9 @@ directory() { # PATH
   section dir "$1"
   {
     echo "owner=$(stat -c %U:%G "$1")"
-    echo "mode=$(stat -c %a "$1")"
     [ -d "$1/member" ] && echo "member=$(stat -c %u:%g "$1/member")"
     [ -d "$1/member/wal" ] && echo 'wal=yes'
     [ -f "$1/state.db" ] && echo 'sqlite=yes'
-    [ -f "$1/member/snap/db" ] && echo "db-time=$(stat -c %Y "$1/member/snap/db")"
-    echo "free-kib=$(df -Pk "$1" | awk 'NR == 2 {print $4}')"
   } | body
 }
 each() { # COMMAND…, with each line of standard input as its last argument; in this shell, as that remembers what was shown
@@ -123,21 +115,12 @@ MORE
 
 only=$(printf '%s\n' "$more" | sed -n 's/^only //p')
 is_etcd() { # PROC
-  comm=
-  { read -r comm <"$1/comm"; } 2>/dev/null
-  [ "$comm" = etcd ] || return 1
+  is_process "$1" etcd || return 1
   [ -n "$only" ] && [ -r "$1/fd" ] || return 0
   for fd in "$1"/fd/*; do ! [ "$fd" -ef "$only" ] || return 0; done
   return 1
 }
 
-# Where systemd has units, what counts more first.
-unit_dirs='/etc/systemd/system /run/systemd/system /run/systemd/transient /run/systemd/generator /usr/local/lib/systemd/system /usr/lib/systemd/system /lib/systemd/system'
-has_systemd() { [ -d /run/systemd/system ] && have systemctl; }
-unit_file() { # UNIT: the file that counts; of an instance, its template's
-  for d in $unit_dirs; do [ -e "$d/$1" ] && { echo "$d/$1"; return; }; done
-  case "$1" in *@.service) ;; *@*.service) unit_file "${1%%@*}@.service" ;; esac
-}
 # Units that may start etcd, by what they say and not by their names, and those of the Kubernetes that bring their own etcd.
 unit_names() {
   for d in $unit_dirs; do
@@ -167,15 +150,6 @@ units() {
     case "${target##*/}" in "$unit" | *@.service) echo "$unit" ;; esac
   done | sort -u
 }
-unit_text() { # UNIT
-  if has_systemd; then systemctl cat --no-pager "$1" 2>/dev/null; return; fi
-  f=$(unit_file "$1")
-  [ -n "$f" ] || return
-  echo "# $f"; cat "$f"
-  for d in /lib /usr/lib /usr/local/lib /run /etc; do
-    for f in "$d/systemd/system/$1.d"/*.conf; do [ -f "$f" ] && { echo; echo "# $f"; cat "$f"; }; done
-  done
-}
 state() { # UNIT
   ! has_systemd || {
     section state "$1"
@@ -204,9 +178,7 @@ kubelet_says() {
     [ -f "$path" ] && cat "$path"
   done
   for proc in /proc/[0-9]*; do
-    comm=
-    { read -r comm <"$proc/comm"; } 2>/dev/null
-    [ "$comm" != kubelet ] || tr '\0' ' ' <"$proc/cmdline"
+    ! is_process "$proc" kubelet || tr '\0' ' ' <"$proc/cmdline"
   done 2>/dev/null
 }
 pod_dirs() {
@@ -257,7 +229,6 @@ process() { # PROC: arguments one a line, etcd's variables, and where its folder
   [ -n "$(head -c 1 "$1/cmdline" 2>/dev/null)" ] || section exited "$pid"
 }
 
-# What a program says of its version; `version_of`, set before this text, runs none but etcd.
 version() { # PATH
   told=$(version_of "$1")
   [ -z "$told" ] || { section version "$1"; printf 'etcd Version: %s\n' "$told" | body; }

@@ -3,21 +3,13 @@
 //! kubelet runs every file of its folder whose name does not begin with a dot, so a copy like `etcd.yaml.backup` is a second pod with the
 //! same name. It starts as soon as the first is gone.
 
-use crate::{
-    service::{PodContainers, ServiceScript},
-    shell::quote_path,
-    spec::{ResolvedHost, Service},
-};
+use crate::{service::PodContainers, spec::Service};
 use etcd_launch::PodManifest;
 use serde::{Deserialize, Serialize};
 use std::{
-    collections::{BTreeMap, BTreeSet},
-    fmt::Write as _,
+    collections::BTreeMap,
     path::{Path, PathBuf},
 };
-
-/// How much of a file is read. No manifest is as long.
-const FILE_BYTES: u32 = 1 << 18;
 
 /// A manifest that kubelet would run instead of one that is moved away.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -60,51 +52,6 @@ struct CrictlContainer {
 #[serde(default)]
 struct CrictlMetadata {
     name: String,
-}
-
-/// Shell commands: print all files in the folders of a host's manifests, as `manifest PATH` and then `| LINE`, and the running containers.
-pub(super) fn read_manifests(host: &ResolvedHost, run_dir: &str) -> String {
-    let services = host.clients.iter().map(|client| &client.service).chain([&host.service]);
-    let (mut text, mut folders) = (String::new(), BTreeSet::new());
-    for service in services {
-        let Service::StaticPod(manifest) = service else { continue };
-        folders.extend(manifest.parent());
-        // A run that was rolled back may have left the manifest in its own folder.
-        let _ = writeln!(
-            text,
-            "say stopped-pod {manifest}\n\
-             [ -e {manifest} ] || said_as {manifest} \"$({})\"",
-            ServiceScript::new(service, run_dir).print_manifest_path(),
-            manifest = quote_path(manifest),
-        );
-    }
-    for folder in folders {
-        let _ = writeln!(
-            text,
-            "for file in {}/*; do [ ! -f \"$file\" ] || said_as \"$file\" \"$file\"; done",
-            quote_path(folder)
-        );
-    }
-    if text.is_empty() {
-        return text;
-    }
-    format!(
-        "said_as() {{\n\
-         [ -n \"$2\" ] || return 0\n\
-         say manifest \"$1\"\n\
-         head -c {FILE_BYTES} \"$2\" | tr -cd '\\11\\12\\40-\\176' | sed 's/^/| /'\n\
-         echo\n\
-         }}\n{text}\
-         if containers=$(crictl ps -o json 2>/dev/null); then\n\
-         say containers \"$(printf %s \"$containers\" | tr -d '\\n')\"\n\
-         else\n\
-         for proc in /proc/[0-9]*; do\n\
-         comm=\n\
-         {{ read -r comm <\"$proc/comm\"; }} 2>/dev/null\n\
-         [ -z \"$comm\" ] || say process \"$comm\"\n\
-         done\n\
-         fi\n"
-    )
 }
 
 impl PodsAnswer {

@@ -1,8 +1,7 @@
 //! The traces of recovery runs on a host: which run has locked it, and whose data is in place.
 
-use crate::quote_path;
 use serde::{Deserialize, Serialize};
-use std::{fmt, path::Path};
+use std::fmt;
 
 /// Precedes the name of the member in the description of a run that replaces one.
 pub const REPLACING: &str = "replacing ";
@@ -82,36 +81,4 @@ impl PlacedRun {
             old: None,
         }
     }
-}
-
-/// Commands that print `lock RUN …` for each lock of this member, or of its data directory under another name.
-pub(crate) fn query_locks(lock: &str, state_dir: &Path, data_dir: &str) -> String {
-    format!(
-        "for lock in {}/*.lock; do\n\
-         if [ -e \"$lock\" ] && {{ [ \"$lock\" = {lock} ] || [ \"$(sed -n 3p \"$lock\")\" = {data_dir} ]; }}; then\n\
-         printf 'lock %s %s\\n' \"$(sed -n 1p \"$lock\")\" \"$(sed -n 2p \"$lock\")\"\n\
-         fi\n\
-         done\n",
-        quote_path(&state_dir.join("recover"))
-    )
-}
-
-/// Commands that print `placed RUN …` and `placed-old …` for the run whose data are in `data_dir`.
-pub fn query_placed_run(state_dir: &Path, data_dir: &str) -> String {
-    format!(
-        "for mark in {data_dir}/member/lifeboat-* {data_dir}/member/snap/lifeboat-*; do\n\
-         case $mark in *.part) continue ;; esac\n\
-         [ -f \"$mark\" ] || continue\n\
-         id=${{mark##*/lifeboat-}}\n\
-         ended=unknown\n\
-         for file in {}/\"$id\"/*/ended; do\n\
-         [ ! -e \"$file\" ] || ended=\"$(sed -n 1p \"$file\") $(sed -n 2p \"$file\")\"\n\
-         done\n\
-         printf 'placed %s %s\\n' \"$id\" \"$ended\"\n\
-         for old in {data_dir}.lifeboat-\"$id\" {data_dir}/member.lifeboat-\"$id\" {data_dir}/member/snap.lifeboat-\"$id\" {data_dir}/member/snap/lifeboat-\"$id\".old; do\n\
-         [ ! -e \"$old\" ] || printf 'placed-old %s\\n' \"$old\"\n\
-         done\n\
-         done\n",
-        quote_path(&state_dir.join("recover"))
-    )
 }

@@ -109,12 +109,12 @@ fn discovery_does_not_see_the_scratch_etcd() {
     let script = format!(
         "\"$0\" {} --repo ./repo --spool-dir spool &
          until [ -S spool/*/other:0 ]; do kill -0 $! || exit 9; sleep 0.1; done
-         sh \"$1\" | grep -c '^@process'; cat /proc/[0-9]*/comm | grep etcd",
+         cat \"$1\"/inventory/common.sh \"$1\"/discover/*.sh | sh | grep -c '^@process'; cat /proc/[0-9]*/comm | grep etcd",
         site.wrap_etcd(HANG)
     );
-    let gather = std::fs::canonicalize("../hosts/src/discover/gather.sh").unwrap();
+    let source = std::fs::canonicalize("../hosts/src").unwrap();
     let mut command = Command::new("unshare");
     command.args(["--map-root-user", "--pid", "--net", "--fork", "--mount-proc", "bash", "-c"]);
-    command.args([&script, env!("CARGO_BIN_EXE_lifeboat")]).arg(gather).env("LIFEBOAT_CONFIG", "");
+    command.args([&script, env!("CARGO_BIN_EXE_lifeboat")]).arg(source).env("LIFEBOAT_CONFIG", "");
     assert_eq!(Run::of(command.current_dir(&site.directory)).ok().stdout, "0\ndrill-etcd\n");
 }

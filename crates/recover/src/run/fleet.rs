@@ -173,7 +173,7 @@ impl Fleet {
         remote: &RemoteHost,
     ) -> Result<(String, HostFacts), HostError> {
         let frame = ScriptFrame::new(run, host);
-        let text = frame.read_only_script(&facts::inspection_script(host, &frame));
+        let text = facts::inspection_script(host, &frame);
         let unix_seconds = || Timestamp::now().as_duration().as_secs_f64();
         let look = || async {
             let begun = unix_seconds();

@@ -4,7 +4,8 @@ use super::{RecoveryRun, RunError};
 use crate::{journal::JournalLineKind, plan::RecoveryPlan, steps::actions::render_condition};
 use futures::future::join_all;
 use hosts::{
-    facts::{PlacedRun, RunClaim, RunOutcome, query_placed_run},
+    facts::{PlacedRun, RunClaim, RunOutcome, query_placed_run, query_script},
+    inventory::parse_sections,
     quote, quote_path,
     service::ServiceScript,
     spec::{ResolvedHost, Service},
@@ -53,8 +54,7 @@ impl HostStatus {
 
     fn parse(answer: &str) -> Self {
         let mut status = Self::default();
-        for line in answer.lines() {
-            let (key, value) = line.split_once(' ').unwrap_or((line, ""));
+        for (key, value, _) in parse_sections(answer) {
             let field = match key {
                 "data" => &mut status.data,
                 "etcd" => &mut status.etcd,
@@ -82,21 +82,21 @@ fn status_script(plan: &RecoveryPlan, host: &ResolvedHost) -> String {
     let (has_data, mark) =
         (render_condition(&dirs.has_data()), quote_path(&dirs.mark_file(&dirs.data.current)));
     let mut text = format!(
-        "if [ -e {mark} ] || [ -e {run_dir}/filling ]; then echo data new; elif {has_data}; then echo data old; else echo data none; fi\n"
+        "if [ -e {mark} ] || [ -e {run_dir}/filling ]; then section data new; elif {has_data}; then section data old; else section data none; fi\n"
     );
     for (place, what) in [
         (&dirs.data.old, "old aside"),
         (&dirs.data.new, "new beside"),
         (&dirs.data.undone, "taken back beside"),
     ] {
-        text += &format!("[ ! -e {} ] || echo data {what}\n", quote_path(place));
+        text += &format!("[ ! -e {} ] || section data {what}\n", quote_path(place));
     }
     let mut service = |key: &str, service: &Service, named: bool| {
         let running = ServiceScript::with_pods(service, &run_dir, &plan.host_facts(host).pods)
             .test_is_running();
         let name = if named { format!("{} ", quote(&service.name())) } else { String::new() };
         text += &format!(
-            "if {running}; then echo {key} {name}runs; else echo {key} {name}stopped; fi\n"
+            "if {running}; then section {key} {name}runs; else section {key} {name}stopped; fi\n"
         );
     };
     service("etcd", &host.service, false);
@@ -108,12 +108,11 @@ fn status_script(plan: &RecoveryPlan, host: &ResolvedHost) -> String {
         &format!(
             "if [ -e {run_dir}/journal ]; then\n\
              last=$(grep -v ' lock$' {run_dir}/journal | tail -n 1)\n\
-             echo last \"${{last:-$(tail -n 1 {run_dir}/journal)}}\"\n\
+             section last \"${{last:-$(tail -n 1 {run_dir}/journal)}}\"\n\
              fi\n"
         );
-    let data_dir = quote_path(dirs.data_dir());
-    text += &query_placed_run(&host.state_dir, &data_dir);
-    frame.read_only_script(&text)
+    text += &query_placed_run(&host.state_dir, dirs.data_dir());
+    query_script(&frame, &text)
 }
 
 impl RecoveryRun<'_> {

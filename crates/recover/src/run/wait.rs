@@ -114,10 +114,8 @@ impl RecoveryRun<'_> {
             let facts = self.plan.host_facts(host);
             let running =
                 ServiceScript::with_pods(&host.service, &run_dir, &facts.pods).test_is_running();
-            let text = frame.read_only_script(&format!(
-                "if {running}; then\n{}fi",
-                facts::find_open_data_dir(host)
-            ));
+            let find = facts::find_open_data_dir(host, &run_dir);
+            let text = facts::query_script(&frame, &format!("if {running}; then\n{find}fi"));
             // Whoever needs this host reports that it does not answer.
             let answer = remote.run_script(&text).await.ok()?;
             let other = facts::parse_answer(&answer, 0.0, 0.0).data_elsewhere?;
