@@ -243,7 +243,11 @@ impl Scope {
             object.resource.is_custom || ["apps", "batch"].contains(&&*object.resource.group);
         let generation = metadata["generation"].as_i64().filter(|_| is_counted)?;
         let (labels, annotations) = (&metadata["labels"], &metadata["annotations"]);
-        let appliers = list_appliers(&self.view.managers(kv).ok()??).join(",");
+        let appliers = match str::from_utf8(kv.value) {
+            // Reading the managers from JSON would decode all of it.
+            Ok(json) if json.starts_with('{') && !json.contains(r#""Apply""#) => String::new(),
+            _ => list_appliers(&self.view.managers(kv).ok()??).join(","),
+        };
         Some(checksum(format!("{generation}{labels}{annotations}{appliers}").as_bytes()))
     }
 
