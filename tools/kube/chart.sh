@@ -71,7 +71,7 @@ deploy upgrade '["/srv/keys"]'
 until_true 120 'the pod is ready with that mount' kubectl rollout status daemonset/lifeboat-control-plane --timeout 1s
 in_pod status
 /usr/bin/python3 -c 'import json, sys; print(json.load(sys.stdin)["notes"])' <"$work/release.json" |
-  sed -n 's/^    //; /^# Recovery sheet/,/^lifeboat recover/p' | tee "$work/recovery/recovery-sheet.txt"
+  sed -n 's/^    //; /^{ # Recovery sheet/,/^} # End/p' | tee "$work/recovery/recovery-sheet.txt"
 
 # --- total loss; the last Secret is only in history
 kubectl create secret generic latest --from-literal=value=readable >/dev/null

@@ -234,7 +234,7 @@ impl Cli {
         // In etcd's tools a flag may be given twice, and the last one counts.
         let mut commands = help::lay_out(Self::build_commands())
             .args_override_self(invoked_as == InvokedAs::EtcdTool);
-        let line = rewrite_arguments(&commands, std::env::args_os());
+        let line = rewrite_arguments(&commands, read_arguments());
         let parsed = commands.try_get_matches_from_mut(line.arguments);
         let parsed = parsed.inspect(|matches| {
             crate::report::record_flags(&commands, matches);
@@ -363,6 +363,17 @@ fn pass_on_if_foreign(error: &clap::Error, has_own_command: bool) {
     let failure = exec_real_tool(&tool);
     stderr_text!("{}", failure.render());
     std::process::exit(failure.exit as i32);
+}
+
+/// A recovery sheet with Windows line endings appends a carriage return to its last argument.
+fn read_arguments() -> Vec<std::ffi::OsString> {
+    let mut arguments: Vec<_> = std::env::args_os().collect();
+    let last = arguments.last().and_then(|it| Some(it.to_str()?.strip_suffix('\r')?.to_owned()));
+    if let Some(last) = last.filter(|_| arguments.iter().any(|it| it == "--sheet")) {
+        arguments.pop();
+        arguments.extend((!last.is_empty()).then(|| last.into()));
+    }
+    arguments
 }
 
 /// The exit code for a command line that is wrong, or asks for help.

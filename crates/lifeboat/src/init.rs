@@ -37,8 +37,8 @@ use std::{
 pub(crate) struct InitArgs {
     /// Repository: a directory or a URL [env: LIFEBOAT_REPO]
     ///
-    /// Store credentials from the environment or from ~/.aws are passed on to the service. Use
-    /// `sudo -E` to keep them.
+    /// Store credentials from the environment or from ~/.aws are passed on to the service. sudo
+    /// drops them, so export them in a root shell (`sudo -s`).
     #[arg(long, value_name = "DIR|URL")]
     repo: Option<String>,
 

@@ -228,7 +228,7 @@ impl Explain for ReplaceError {
                 "discard this one's data" => EvenThoughHealthy,
             ),
             Self::LoopbackOnly { .. } => advise!(
-                "on a new host, first run `sudo -E sh recovery-sheet.txt files`; for a cluster of \
+                "on a new host, first run `sh recovery-sheet.txt files` as root; for a cluster of \
                  one member, run `lifeboat recover run`"
             ),
             Self::Denied { .. } => advise!(DENIED),

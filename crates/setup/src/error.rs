@@ -120,7 +120,9 @@ impl Explain for SetupError {
 
     fn advice(&self) -> Advice {
         match self {
-            Self::NotRoot => advise!("run it with sudo; `sudo -E` keeps the store's credentials"),
+            Self::NotRoot => {
+                advise!("run `sudo -s`, export any store credentials there, and try again")
+            }
             Self::NoSystemd => {
                 advise!("run `lifeboat init --no-service`, then start `lifeboat serve` yourself")
             }
@@ -159,7 +161,7 @@ impl Explain for SetupError {
                 "the repository now needs both keys; start over with an empty one: set up one host first, then pass its key to the others with `--identity FILE`"
             ),
             Self::CredentialsMissing(_) => advise!(
-                "export the store's keys, such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and use `sudo -E`; or remove `credential-files`"
+                "export the store's keys, such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, in a root shell (`sudo -s`); or remove `credential-files`"
             ),
             Self::DirectoryInUse(_) => advise!("use a new subdirectory for the repository"),
             Self::UnusablePath(_) => advise!("rename it"),

@@ -2,6 +2,9 @@
 //!
 //! It has facts as comments, one command, and no secret. A sheet is kept for years, so everything
 //! that can change or need a fix is in the repository or in the binary.
+//!
+//! The braces make a copy that is cut short, or has lost its line breaks, a syntax error. A comment
+//! absorbs the carriage return of a Windows line ending; on the command's line, the binary does.
 
 mod location;
 
@@ -14,8 +17,8 @@ use settings::{ClusterSettings, Settings};
 use std::collections::BTreeMap;
 
 const USAGE: &str = "\
-# To recover, run this on an etcd host, or on a machine with SSH access to the hosts:
-#      sudo -E sh recovery-sheet.txt
+# To recover, run this in a root shell (sudo -s) on an etcd host, or on a machine with SSH access to the hosts:
+#      sh recovery-sheet.txt
 # A new host needs the packages of the lost one. With another name or address, add --replaces MEMBER.
 # --dry-run shows the plan, and --at 'time:2 hours ago' restores an earlier time.
 # To rehearse on spare hosts that cannot reach the cluster, add --no-backups.
@@ -40,7 +43,10 @@ pub(crate) fn render(
     let identity = if repository.recipients.is_empty() { "" } else { " --identity key.txt" };
 
     let mut lines = vec![
-        format!("# Recovery sheet for the etcd cluster {}. Keep it off this host.", cluster.name),
+        format!(
+            "{{ # Recovery sheet for the etcd cluster {}. Keep it off this host.",
+            cluster.name
+        ),
         "#".to_owned(),
     ];
     let used = cluster.repositories.iter().filter_map(|name| settings.repository(name));
@@ -52,7 +58,7 @@ pub(crate) fn render(
     }
     if !stores::credential_variables(&location.url).is_empty() {
         lines.push(
-            "#           Export the store's credentials first. They are not on this sheet.".into(),
+            "#           Export the store's credentials in the shell that runs this sheet.".into(),
         );
     }
     let variables = crate::credentials::key_variables(&location.url);
@@ -97,8 +103,10 @@ pub(crate) fn render(
 {usage}
 #
 # If etcd has restarted with no data, this restores the last point before that.
-
+PATH=$PATH:/usr/local/bin:/opt/bin # sudo may omit these
 lifeboat recover run --sheet --backup {url} --cluster {}{identity}{platform} \"$@\"
+exit # with the command's status
+}} # End of the sheet. Keep its line breaks.
 ",
         header.join("\n"),
         cluster.name
@@ -132,6 +140,13 @@ mod tests {
             let start =
                 "<recover><run><--sheet><--backup></a b/$(echo ran)'\necho ran><--cluster><c>";
             assert!(words.starts_with(start) && words.ends_with("<--dry-run><a b>"), "{words}");
+
+            let cut = script[..script.rfind(" \"$@").unwrap()].to_owned();
+            let joined = ["", " ", "\r"].map(|it| script.replace(&sheet, &sheet.replace('\n', it)));
+            for damaged in joined.into_iter().chain([cut]) {
+                let run = Command::new("sh").args(["-c", &damaged]).output().unwrap();
+                assert_eq!((run.status.code(), run.stdout.len()), (Some(2), 0), "{damaged}");
+            }
         }
     }
 }

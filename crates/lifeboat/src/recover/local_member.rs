@@ -110,7 +110,7 @@ fn discover_member(
         DiscoveryError::Procedure(platform) => refuse(platform),
         DiscoveryError::Incomplete { .. } => {
             let help = "if this is the member's host, and it has lost etcd's files, first run \
-                        `sudo -E sh recovery-sheet.txt files`\nhelp: otherwise, name a cluster \
+                        `sh recovery-sheet.txt files` as root\nhelp: otherwise, name a cluster \
                         file and a member; see docs/recover/replace-a-member.md";
             Failure { help: Some(help.to_owned()), ..error.into() }
         }

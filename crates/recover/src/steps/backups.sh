@@ -64,16 +64,16 @@ restart() {
 withhold() {
   disable_service 2>/dev/null
   [ "$needs_init" = false ] || [ ! -d "$directory" ] || match_repository_owner || true
-  init="sudo -E"
+  init=''
   # The config file lacks the parts of the store's location that were in the service's environment.
   for name in AWS_ENDPOINT_URL_S3 AWS_REGION STORAGE_EMULATOR_HOST AZURE_STORAGE_ACCOUNT; do
     if value=$(printenv $name); then init="$init $name='$value'"; fi
   done
-  init="$init lifeboat init --cluster $cluster"
+  init="$init $(command -v lifeboat || echo lifeboat) init --cluster $cluster"
   [ "$needs_key" = false ] || init="$init --identity key.txt"
   [ "$lacks_password" = false ] || init="$init --user USER:PASSWORD"
   echo "help: unless this is a rehearsal, make sure that the original cluster is stopped"
-  echo "help: then start the backups on that host, with the store's credentials: $init"
+  echo "help: then start the backups on that host, as root with the store's credentials:$init"
 }
 
 # History takes a moment to start.
