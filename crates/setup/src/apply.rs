@@ -2,7 +2,7 @@
 
 use crate::{
     Change, FileContent, KEY_FILE, SHEET_FILE, SetupError, SetupPlan,
-    service::{self, BINARY, STATE_DIR, UNIT, USER, run, systemctl},
+    service::{self, STATE_DIR, UNIT, USER, run, systemctl},
 };
 use std::{
     fs::{self, DirBuilder, Permissions},
@@ -84,7 +84,7 @@ impl SetupPlan {
                 let read = fs::read(from);
                 let bytes =
                     read.map_err(|source| SetupError::Read { path: from.clone(), source })?;
-                write(Path::new(BINARY), &bytes, 0o755, undo)
+                write(Path::new(service::install_path()), &bytes, 0o755, undo)
             }
             Change::CreateUser => {
                 let flags = ["--system", "--user-group", "--shell", "/sbin/nologin", "--home-dir"];

@@ -58,7 +58,7 @@ impl fmt::Display for Change {
             Self::CreateKey(file) => write!(f, "create the encryption key {}", file.path.display()),
             Self::Write(file) => write!(f, "write {}", file.path.display()),
             Self::InstallBinary(from) => {
-                write!(f, "copy {} to {}", from.display(), service::BINARY)
+                write!(f, "copy {} to {}", from.display(), service::install_path())
             }
             Self::CreateUser => write!(f, "create the user {user}"),
             Self::OwnDirectory(path) => write!(f, "make {user} the owner of {}", path.display()),

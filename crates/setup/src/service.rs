@@ -1,6 +1,10 @@
 //! The systemd service: its files, its user, and the commands that control it.
 
 use crate::{CONFIG_FILE, Change, FileContent, SetupError};
+use rustix::{
+    fs::{Access, access},
+    io::Errno,
+};
 use settings::ENVIRONMENT_FILE;
 use std::{
     fs,
@@ -18,7 +22,8 @@ const UNIT_FILE: &str = "/etc/systemd/system/lifeboat.service";
 const DROP_IN_FILE: &str = "/etc/systemd/system/lifeboat.service.d/10-init.conf";
 
 /// The binary that [`UNIT_TEXT`] runs.
-pub(crate) const BINARY: &str = "/usr/local/bin/lifeboat";
+const BINARY: &str = "/usr/local/bin/lifeboat";
+const OPT_BINARY: &str = "/opt/bin/lifeboat";
 
 /// The directory that the unit creates and may write to.
 pub(crate) const STATE_DIR: &str = "/var/lib/lifeboat";
@@ -28,6 +33,13 @@ const READ_PERMISSION: &str = "AmbientCapabilities=CAP_DAC_READ_SEARCH
 CapabilityBoundingSet=CAP_DAC_READ_SEARCH
 PrivateUsers=no
 ";
+
+/// Where the binary is copied to. Hosts such as Flatcar have a read-only `/usr`.
+pub(crate) fn install_path() -> &'static str {
+    let directory = Path::new(BINARY).ancestors().find(|path| path.is_dir());
+    let is_read_only = directory.is_some_and(|it| access(it, Access::WRITE_OK) == Err(Errno::ROFS));
+    if is_read_only { OPT_BINARY } else { BINARY }
+}
 
 pub(crate) fn has_systemd() -> bool {
     Path::new("/run/systemd/system").is_dir()
@@ -71,12 +83,12 @@ pub(crate) fn plan_files(
     if installed.is_none() {
         let binary = std::env::current_exe()
             .map_err(|source| SetupError::Read { path: "/proc/self/exe".into(), source })?;
-        let is_installed = ["/usr/bin/lifeboat", "/opt/bin/lifeboat", BINARY];
+        let is_installed = ["/usr/bin/lifeboat", OPT_BINARY, BINARY];
         let is_installed = is_installed.into_iter().find(|path| binary == Path::new(path));
         if is_installed.is_none() {
             changes.push(Change::InstallBinary(binary));
         }
-        let text = UNIT_TEXT.replace(BINARY, is_installed.unwrap_or(BINARY));
+        let text = UNIT_TEXT.replace(BINARY, is_installed.unwrap_or_else(install_path));
         changes.push(Change::Write(FileContent::public(UNIT_FILE, &text)));
     }
     let drop_in =
