@@ -120,7 +120,7 @@ pub struct HostEtcd {
     pub server_certificate: Option<PathBuf>,
     /// Its certificates and keys, by the names of their flags.
     pub tls_files: BTreeMap<String, PathBuf>,
-    /// The certificates, keys, config file and environment files that it starts with.
+    /// The certificates, keys, config file, environment files and wrapper scripts that it starts with.
     pub files: Vec<PathBuf>,
     /// Its version, `3.5.12`.
     pub version: Option<String>,

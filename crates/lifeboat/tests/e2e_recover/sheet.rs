@@ -269,3 +269,35 @@ fn sheet_on_a_renamed_host_takes_no_backups() {
     assert_eq!(read_key(&cluster), "first");
     host.ssh("test ! -e /etc/lifeboat/key.txt && lifeboat recover commit");
 }
+
+#[test]
+fn sheet_from_windows_restores_a_wrapper_script_on_a_host_with_read_only_usr() {
+    let hosts = Hosts::start(1);
+    let cluster = EtcdOnHosts::builder(Etcd::V3_6).start(&hosts);
+    cluster.client().put("key", "first");
+    let host = &hosts[0];
+    host.write("/etc/etcd-wrapper.conf", format!("program={}\n", cluster.server_on_host()));
+    host.write_script("/opt/bin/etcd", "#!/bin/sh\n. /etc/etcd-wrapper.conf\nexec $program\n");
+    let drop_in = "[Service]\nExecStart=\nExecStart=/opt/bin/etcd\n";
+    host.write("/etc/systemd/system/etcd.service.d/version.conf", drop_in);
+    install(host);
+    host.ssh(
+        "systemctl daemon-reload && systemctl restart etcd && mv /usr/local/bin/lifeboat /srv && \
+         mount --rbind /usr /usr && mount -o remount,bind,ro /usr",
+    );
+    host.ssh("/srv/lifeboat init --yes --repo /srv/backups").stderr_has(&["/opt/bin/lifeboat"]);
+    let sheet = host.ssh("cat /etc/lifeboat/recovery-sheet.txt").stdout + "\n";
+    host.write("/srv/sheet", sheet.replace('\n', "\r\n"));
+    host.ssh("systemctl stop lifeboat && cp /etc/lifeboat/key.txt /srv");
+    reinstall(host);
+    host.ssh("rm /opt/bin/etcd /etc/etcd-wrapper.conf");
+
+    host.write("/etc/sudoers.d/path", "Defaults secure_path=/sbin:/bin:/usr/sbin:/usr/bin\n");
+    let as_root = |command| host.ssh_as("ops", &format!("cd /srv && echo {command} | sudo -s"));
+    as_root("sh sheet --dry-run");
+    assert!(!host.path("/opt/bin/etcd").exists());
+    let run = as_root("sh sheet");
+    assert!(run.stdout.ends_with("Protected: etcd\n"), "{run}");
+    assert_eq!(read_key(&cluster), "first");
+    assert_eq!(host.ssh("stat -c %a /opt/bin/etcd").stdout, "755\n");
+}

@@ -2,17 +2,33 @@
 
 use crate::discover::gather::HostInventory;
 use etcd_launch::{HostFiles, IMAGE_ROOT, Properties};
-use std::{cell::RefCell, collections::BTreeSet, path::Path};
+use std::{
+    cell::RefCell,
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+};
+
+/// These belong to images or packages, except for `/usr/local`, and may be read-only.
+const PACKAGE_DIRS: [&str; 7] = [IMAGE_ROOT, "/usr", "/bin", "/sbin", "/lib", "/nix", "/snap"];
 
 /// The host's inventory, and what was looked for in it in vain.
 pub(super) struct InventoryFiles<'g> {
     inventory: &'g HostInventory,
     missing: RefCell<BTreeSet<String>>,
+    scripts: RefCell<BTreeSet<PathBuf>>,
 }
 
 impl<'g> InventoryFiles<'g> {
     pub(super) fn new(inventory: &'g HostInventory) -> Self {
-        Self { inventory, missing: RefCell::default() }
+        Self { inventory, missing: RefCell::default(), scripts: RefCell::default() }
+    }
+
+    /// Returns the scripts that were read since the last call, except for those of packages.
+    pub(super) fn take_scripts(&self) -> Vec<PathBuf> {
+        let is_own = |path: &PathBuf| {
+            path.starts_with("/usr/local") || !PACKAGE_DIRS.iter().any(|it| path.starts_with(it))
+        };
+        self.scripts.take().into_iter().filter(is_own).collect()
     }
 
     /// What the next visit must ask for, such as `file /etc/etcd.yml`.
@@ -43,11 +59,15 @@ impl HostFiles for InventoryFiles<'_> {
     fn read_script(&self, path: &Path) -> Option<String> {
         let path = path.to_str()?;
         let known = self.inventory.programs.get(path).cloned();
-        known.or_else(|| self.read_missing("program", path)).filter(|text| !text.is_empty())
+        let text = known.or_else(|| self.read_missing("program", path)).filter(|it| !it.is_empty())?;
+        self.scripts.borrow_mut().insert(path.into());
+        Some(text)
     }
 
     fn read_environment_files(&self, pattern: &str) -> Vec<(String, String)> {
         let text = |path: &String| {
+            // A wrapper may also source general files, such as /etc/profile.
+            self.scripts.borrow_mut().extend(path.contains("etcd").then(|| path.into()));
             Some((path.clone(), self.inventory.environment_files.get(path)?.clone()))
         };
         match self.inventory.matched_paths.get(pattern) {

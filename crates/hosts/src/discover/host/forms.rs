@@ -238,3 +238,20 @@ fn a_copy_of_a_manifest_is_a_second_etcd_that_kubelet_starts() {
         matches!(&report.findings[0], Finding::ManifestCopy { copy, .. } if copy.ends_with(".backup"))
     );
 }
+
+#[test]
+fn wrapper_scripts_are_among_the_files_unless_a_package_has_them() {
+    let wrapper = "#!/bin/bash\n. /etc/profile\n/usr/bin/ready\n/opt/prepare\n\
+        /usr/bin/docker run -v /data:/d x/etcd:v3.5.9 /usr/local/bin/etcd --data-dir=/d \"$@\"";
+    let report = host(&[
+        ("unit etcd-backup.service", "[Service]\nExecStart=/opt/backup"),
+        ("unit etcd.service", "[Service]\nExecStart=/usr/local/bin/etcd"),
+        ("program /usr/local/bin/etcd", wrapper),
+        ("program /opt/backup", "#!/bin/sh"),
+        ("program /opt/prepare", "#!/bin/sh"),
+        ("program /usr/bin/ready", "#!/bin/sh"),
+        ("variables /etc/profile", "A=b"),
+    ]);
+    let expected = ["/opt/prepare", "/usr/local/bin/etcd"].map(std::path::PathBuf::from);
+    assert_eq!(report.etcd.unwrap().files, expected);
+}

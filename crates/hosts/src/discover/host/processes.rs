@@ -74,6 +74,7 @@ impl HostReport {
             service: etcd.service.take(),
             owner: etcd.owner.take(),
             enabled: etcd.enabled,
+            files: [&etcd.files[..], &running.files].concat(),
             ..running
         };
     }

@@ -31,6 +31,8 @@ pub(super) fn scan_units(
         let shown = inventory.unit_states.get(name);
         let unit = SystemdUnit::parse(name, &inventory.system, text, shown);
         let launches = unit.launches(files);
+        // Discards those of the previous unit.
+        files.take_scripts();
         if let Some(found) = installation_of_unit(&unit, &launches, files, inventory, &report.host)
         {
             match found.has_data {
@@ -58,7 +60,8 @@ pub(super) fn scan_units(
             _ => continue,
         };
         match HostEtcd::from_launch(name, &launch, files, inventory) {
-            Ok(etcd) => {
+            Ok(mut etcd) => {
+                etcd.files.extend(files.take_scripts());
                 let etcd = add_unit_state(etcd, &unit, inventory);
                 let unit_user = etcd.owner.clone().filter(|_| launch.image.is_none() && !wrapped);
                 let detached =
