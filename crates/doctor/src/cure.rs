@@ -189,7 +189,7 @@ impl MemberFacts {
             Some(Service::Systemd(unit)) => {
                 let local = self.local.as_ref();
                 let text = match local.and_then(|local| local.platform) {
-                    Some(Platform::Rke2) => "stop etcd, and all other pods on the node",
+                    Some(Platform::Rke2) => "stop etcd, and the node's other control plane pods",
                     _ => "stop etcd",
                 };
                 let own = local.and_then(|local| local.stop_command.clone());

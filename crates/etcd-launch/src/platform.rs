@@ -129,6 +129,7 @@ pub fn find_config_value(text: &str, key: &str) -> Option<String> {
     text.lines().rev().filter(|line| line.contains(key)).find_map(|line| {
         let line = line.trim().trim_end_matches(',');
         let values: BTreeMap<String, serde_json::Value> = parse_lenient_yaml(line).ok()?;
-        values.get(key)?.as_str().map(str::to_owned)
+        let value = values.get(key)?;
+        value.as_str().map(str::to_owned).or_else(|| Some(value.as_u64()?.to_string()))
     })
 }

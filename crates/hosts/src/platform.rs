@@ -17,6 +17,13 @@ use std::{
     path::{Path, PathBuf},
 };
 
+/// RKE2's control plane pods outlive its unit, but containerd does not, so crictl cannot stop them.
+/// Unlike a workload's etcd, they have `FILE_HASH` and use the host's network.
+const KILL_RKE2_PODS: &str = "for pid in $(grep -lsxE \
+    'etcd|kube-(apiserver|controller|scheduler)|cloud-controlle' /proc/[0-9]*/comm | cut -d/ -f3); \
+    do [ /proc/$pid/ns/net -ef /proc/self/ns/net ] && \
+    grep -qsz ^FILE_HASH= /proc/$pid/environ && kill -9 $pid || true; done";
+
 /// Whether `recover run` can restore the platform.
 pub fn is_recoverable(platform: Platform) -> bool {
     platform.is_rancher() || platform == Platform::K0s
@@ -103,6 +110,11 @@ pub struct Installation {
     pub config: String,
     /// How it joins a cluster: the `server:` URL of k3s and RKE2, or the token file of k0s.
     pub join: Option<String>,
+    /// The supervisor port of k3s, if one is configured.
+    pub port: Option<u16>,
+    /// Whether RKE2 has a CIS profile, which requires the user and group `etcd`.
+    #[serde(default)]
+    pub has_profile: bool,
     /// The backup store of kOps' main etcd cluster.
     pub backup_store: Option<String>,
     /// Whether etcd's data was found.
@@ -126,6 +138,8 @@ impl Installation {
             environment_files: Vec::new(),
             config: platform.default_config().to_owned(),
             join: None,
+            port: None,
+            has_profile: false,
             backup_store: None,
             has_data: false,
             other_datastore: None,
@@ -150,13 +164,12 @@ impl Installation {
     /// The shell command that stops its etcd, if a unit runs that.
     pub fn stop_command(&self) -> String {
         let stop = format!("systemctl stop {}", quote(&self.unit));
-        if self.platform != Platform::Rke2 {
-            return stop;
-        }
-        // etcd and the API server are pods that outlive the unit.
-        let killall = Path::new(&self.program).with_file_name("rke2-killall.sh");
-        let [dir, killall] = [&self.dir, &killall].map(|path| quote(&path.to_string_lossy()));
-        format!("{stop}; RKE2_DATA_DIR={dir} {killall}")
+        if self.platform == Platform::Rke2 { format!("{stop} && {KILL_RKE2_PODS}") } else { stop }
+    }
+
+    /// The port on which other k3s or RKE2 servers join this one.
+    pub fn join_port(&self) -> u16 {
+        if self.platform == Platform::K3s { self.port.unwrap_or(6443) } else { 9345 }
     }
 
     /// The shell command that starts its etcd, if a unit runs that.

@@ -77,7 +77,7 @@ variables() { # PATTERN
       /^[ \t]*(export[ \t]+)?[A-Za-z_][A-Za-z0-9_]*[ \t]*=/ {
         name = $0; sub(/^[ \t]*(export[ \t]+)?/, "", name); sub(/[ \t]*=.*/, "", name)
         if (name ~ /^(K3S|RKE2)_DATASTORE_ENDPOINT$/) print name "=(redacted)"
-        keep = (name ~ /^ETCD|^(K3S|RKE2)_(URL|DATA_DIR|CONFIG_FILE)$/ || index(names, " " name " ")) && toupper(name) !~ /PASSW|SECRET/
+        keep = (name ~ /^ETCD|^(K3S|RKE2)_(URL|DATA_DIR|CONFIG_FILE|SUPERVISOR_PORT|CIS_PROFILE)$/ || index(names, " " name " ")) && toupper(name) !~ /PASSW|SECRET/
         if (keep) print
         fresh = 1; value = $0; sub(/^[^=]*=/, "", value); scan(value)
       }')"
@@ -89,7 +89,7 @@ lines() { # PATH: variables for a container, one a line, whatever quotes there a
 }
 platform() { # PATH: of a k3s or RKE2 config file and its drop-ins, only these settings, because others are secret
   section platform "$1"
-  grep -shE '^[[:space:]]*["'\'']?(server|data-dir|datastore-endpoint)["'\'']?[[:space:]]*:' "$1" "$1".d/*.y*ml |
+  grep -shE '^[[:space:]]*["'\'']?(server|data-dir|datastore-endpoint|https-listen-port|supervisor-port|profile)["'\'']?[[:space:]]*:' "$1" "$1".d/*.y*ml |
     sed 's/^[^:]*datastore-endpoint.*/datastore-endpoint: (redacted)/' | body
 }
 directory() { # PATH

@@ -78,7 +78,7 @@ fn rancher(input: &ProcedureInput) -> Vec<Step> {
         .note("The reset ends with \"restart without --cluster-reset flag now\".")
         .note("Every server applies its server/manifests over the restored point: first move away your files that differ from that time.")
         .on([first], |host| format!("{} && {}", cluster_reset(host, &snapshot, &token), host.start_command()));
-    let port = if platform == Platform::K3s { 6443 } else { 9345 };
+    let port = first.join_port();
     let mut rejoin = Step::new("Rejoin the other servers, one at a time").note(
         "If one reports files as \"newer than datastore\", move them aside and start it again.",
     );

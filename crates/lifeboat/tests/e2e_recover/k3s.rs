@@ -1,9 +1,14 @@
-//! `recover` on k3s servers, with the stand-in `k3s.sh` under a real systemd.
+//! `recover` on k3s and RKE2 servers, with the stand-in `k3s.sh` under a real systemd.
 
 use crate::e2e_recover::sheet::Site;
 use testbed::{Etcd, EtcdOnHosts, Host, Hosts, Run};
 
 const CONFIG: &str = "/etc/rancher/k3s/config.yaml";
+const START: &str =
+    "set -e; tls=/var/lib/rancher/k3s/server/tls/etcd; mkdir -p $tls; cd /etc/etcd/pki
+    cp ca.pem $tls/server-ca.crt
+    for name in server client; do cp $name.pem $tls/$name.crt; cp $name-key.pem $tls/$name.key; done
+    systemctl enable --now k3s";
 
 fn install_k3s(host: &Host) {
     let (etcd, address) = (Etcd::V3_6.folder_on_host(), host.address());
@@ -19,7 +24,7 @@ fn start_servers() -> (EtcdOnHosts, Site) {
     let mut join = String::new();
     for host in hosts.iter() {
         install_k3s(host);
-        host.write(CONFIG, "token: first\n");
+        host.write(CONFIG, "token: first\nhttps-listen-port: 7443\n");
         host.write(
             "/etc/systemd/system/k3s.service",
             format!(
@@ -27,13 +32,8 @@ fn start_servers() -> (EtcdOnHosts, Site) {
              ExecStart=/usr/local/bin/k3s \\\n  server \\\n  {join} \\\n\n"
             ),
         );
-        host.ssh(
-            "set -e; tls=/var/lib/rancher/k3s/server/tls/etcd; mkdir -p $tls; cd /etc/etcd/pki
-             cp ca.pem $tls/server-ca.crt
-             for name in server client; do cp $name.pem $tls/$name.crt; cp $name-key.pem $tls/$name.key; done
-             systemctl enable --now k3s",
-        );
-        join = format!("'--server=https://{}:6443'", host.address());
+        host.ssh(START);
+        join = format!("'--server=https://{}:7443'", host.address());
     }
     cluster.client().put("key", "backed up");
     (cluster, Site::protect(hosts, ""))
@@ -97,6 +97,51 @@ fn k3s_offers_and_restores_the_data_of_a_survivor() {
     let run = site.recover(&format!("{hosts} --from-member h3")).ok();
     assert!(run.stdout.contains("2 members healthy"), "{run}");
     assert_eq!(read_key(&cluster, 0), "later\n");
+}
+
+#[test]
+fn rke2_recovery_stops_only_the_control_plane_and_creates_the_cis_user() {
+    let hosts = Hosts::start(1);
+    let cluster = EtcdOnHosts::builder(Etcd::V3_6).lay_out(&hosts);
+    let host = &hosts[0];
+    let as_rke2 = |text: &str| text.replace("rancher/k3s", "rancher/rke2").replace("K3S", "RKE2");
+    install_k3s(host);
+    host.write_script("/usr/local/bin/rke2", &as_rke2(include_str!("k3s.sh")));
+    host.write(&as_rke2(CONFIG), "token: first\nprofile: cis\n");
+    // As on RKE2, etcd outlives the unit.
+    host.write(
+        "/etc/systemd/system/rke2-server.service",
+        "[Install]\nWantedBy=multi-user.target\n[Service]\nType=notify\nNotifyAccess=all\n\
+         KillMode=process\nKillSignal=SIGKILL\nEnvironment=FILE_HASH=1\n\
+         ExecStart=/usr/local/bin/rke2 server\n",
+    );
+    host.ssh(&as_rke2(START).replace("k3s", "rke2-server"));
+    cluster.client().put("key", "backed up");
+    let site = Site::protect(hosts, "");
+    let host = &site.hosts[0];
+    host.ssh("systemctl stop lifeboat && userdel etcd");
+    cluster.client().put("key", "later");
+    let pods = [
+        ("kube-controller-manager", "-E FILE_HASH=1", false),
+        ("cloud-controller-manager", "-E FILE_HASH=1", false),
+        ("kube-proxy", "-E FILE_HASH=1", true),
+        // Workloads with the names of control plane components.
+        ("kube-scheduler", "", true),
+        ("kube-apiserver", "-E FILE_HASH=1 unshare --net", true),
+    ];
+    for (name, options, _) in pods {
+        host.ssh(&format!(
+            "cp /bin/sleep /srv/{name} && systemd-run -u pod-{name} {options} /srv/{name} infinity"
+        ));
+    }
+
+    site.recover_to_protected("--allow-healthy");
+    assert_eq!(read_key(&cluster, 0), "backed up\n");
+    host.ssh("lifeboat recover rollback --yes");
+    assert_eq!(read_key(&cluster, 0), "later\n");
+    for (name, _, survives) in pods {
+        assert_eq!(host.is_active(&format!("pod-{name}")), survives, "{name}");
+    }
 }
 
 #[test]

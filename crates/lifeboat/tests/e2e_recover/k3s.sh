@@ -20,6 +20,8 @@ for flag; do
   esac
 done
 [ -z "$snapshot" ] || [ -z "$join" ] || fail 'a reset is refused while a server URL is set'
+[ -z "$join" ] || [ "${join##*:}" = "$(setting https-listen-port)" ] || fail "nothing listens at $join"
+[ -z "$(setting profile)" ] || [ "$(id -gn etcd)" = etcd ] || fail 'the profile requires an etcd user'
 token=$(setting token) token_file=$(setting token-file)
 token_file=${token_file:-${K3S_TOKEN_FILE:-}}
 [ -z "$token_file" ] || token=$(sed 's/.*://' "$token_file")

@@ -113,7 +113,7 @@ impl StepBuilder<'_> {
     fn join(&self, first: &Self) -> Option<HostCommands> {
         let server = self.installation()?;
         let (address, _) = first.host.member.as_ref()?.peer_urls.first()?.rsplit_once(':')?;
-        let port = if server.platform == Platform::K3s { 6443 } else { 9345 };
+        let port = first.installation()?.join_port();
         let started = format!("{}/started", self.run_dir);
         let fill = format!(
             "set_join_url {}\ntouch {started}\n{}\n{}\n{}\nunset_join_url",

@@ -23,7 +23,10 @@ impl StepBuilder<'_> {
     pub(super) fn stage_files(&self) -> Option<HostCommands> {
         // Without its users, k0s runs everything as root.
         let users = K0S_USERS.iter().filter(|_| self.plan.platform() == Some(Platform::K0s));
-        let users: String = users.map(|(user, _)| format!("create_user {user}\n")).collect();
+        let mut users: String = users.map(|(user, _)| format!("create_user {user}\n")).collect();
+        if self.installation().is_some_and(|it| it.has_profile) {
+            users += "groupadd --system --force etcd\ncreate_user etcd --gid etcd\n";
+        }
         let issue = self.setup_with_files().map(HostSetup::issue_commands).unwrap_or_default();
         let run = &format!("{users}begin_staging\nstage_all\n{issue}flush -f \"$files\"");
         let undo = "rm -rf \"$files/.new\"\nrmdir \"$files\" 2>/dev/null || true";

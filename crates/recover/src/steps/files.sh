@@ -44,8 +44,8 @@ begin_staging() {
   mkdir -p "$files/.new"
 }
 
-create_user() { # NAME
-  id "$1" >/dev/null 2>&1 || useradd --system --no-create-home --shell /sbin/nologin "$1"
+create_user() { # NAME [OPTION…]
+  id "$1" >/dev/null 2>&1 || useradd --system --no-create-home --shell /sbin/nologin "$@"
 }
 
 stage() { # NUMBER OWNER MODE KIND [CONTENT]

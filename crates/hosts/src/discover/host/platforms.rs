@@ -32,15 +32,20 @@ pub(super) fn installation_of_unit(
     let config = Some(&found.config).filter(|_| platform.is_rancher()).and_then(|path| {
         inventory.platform_configs.get(path).or_else(|| files.request("platform", path))
     });
+    let configured = |names: &[&str]| flag(names).or_else(|| find_config_value(config?, names[0]));
     let setting = |names: &[&str], name: &str| {
-        let value = flag(names).or_else(|| find_config_value(config?, names[0]));
-        value.or_else(|| variable(name)).filter(|value| !value.is_empty())
+        configured(names).or_else(|| variable(name)).filter(|value| !value.is_empty())
     };
     found.dir = setting(platform.data_dir_flags(), "DATA_DIR").map_or(found.dir, Into::into);
     found.join = match platform {
         Platform::K0s => flag(&["token-file"]),
         _ => setting(&["server", "s"], "URL"),
     };
+    let port = setting(&["supervisor-port"], "SUPERVISOR_PORT");
+    let port = port.or_else(|| configured(&["https-listen-port"]));
+    found.port = port.and_then(|it| it.parse().ok());
+    found.has_profile =
+        platform == Platform::Rke2 && setting(&["profile"], "CIS_PROFILE").is_some();
     let database = found.dir.join(if platform == Platform::K0s { "db" } else { "server/db" });
     found.has_data = found.etcd_dir().is_some_and(|dir| has(&dir, "member", files, inventory));
     if setting(&["datastore-endpoint"], "DATASTORE_ENDPOINT").is_some() && !found.has_data {

@@ -113,7 +113,7 @@ fn rke2_is_read_from_its_config_files_and_its_pods_are_stopped() {
         vec![Installation::new(Platform::Rke2, "lost"), host],
         &[
             "for lost: they are assumed",
-            "RKE2_DATA_DIR=/data /opt/rke2/bin/rke2-killall.sh",
+            "systemctl stop rke2-server && for pid in",
             "RKE2_TOKEN_FILE=",
             "rke2 server --data-dir /data --server= ",
             "lost needs `server:` (port 9345",
