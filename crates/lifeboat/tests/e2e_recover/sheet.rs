@@ -294,9 +294,9 @@ fn sheet_from_windows_restores_a_wrapper_script_on_a_host_with_read_only_usr() {
 
     host.write("/etc/sudoers.d/path", "Defaults secure_path=/sbin:/bin:/usr/sbin:/usr/bin\n");
     let as_root = |command| host.ssh_as("ops", &format!("cd /srv && echo {command} | sudo -s"));
-    as_root("sh sheet --dry-run");
+    as_root("sh sheet --dry-run").ok();
     assert!(!host.path("/opt/bin/etcd").exists());
-    let run = as_root("sh sheet");
+    let run = as_root("sh sheet").ok();
     assert!(run.stdout.ends_with("Protected: etcd\n"), "{run}");
     assert_eq!(read_key(&cluster), "first");
     assert_eq!(host.ssh("stat -c %a /opt/bin/etcd").stdout, "755\n");
