@@ -48,7 +48,7 @@ pub(crate) fn read(member: &mut MemberFacts) {
         };
         // An advertised address may be forwarded to the host, so it counts only if it fails.
         if matches!(member.fault(), Some(FaultKind::Refused | FaultKind::Silent))
-            && local.container.is_none()
+            && local.container().is_none()
         {
             facts.missing = find_missing(&list_addresses(local, "advertise-client-urls"));
         }

@@ -43,8 +43,10 @@ impl Observations {
             None if self.cluster_file.is_none() => self.replace_on_host(member, text),
             None => self.suggest(text, &Verb::Replace.with([name.unwrap_or(&member.name)])),
         };
+        // Of several members on one host, `recover replace` takes the stopped one.
+        let stop = member.container().map(|_| member.stop()).into_iter();
         match self.has_quorum() {
-            Some(true) => self.prepare_replacement(member, step),
+            Some(true) => stop.chain(self.prepare_replacement(member, step)).collect(),
             _ if self.listed_members().len() == 1 => self.restore_cluster(&[]),
             _ => only_if("the other members have quorum", [step]),
         }
@@ -164,7 +166,7 @@ impl MemberFacts {
     /// Starts its etcd.
     pub(crate) fn start(&self) -> Step {
         if let Some((engine, name)) = self.container() {
-            return Step::run("start etcd", format!("{engine} restart {}", quote(name))).on(self);
+            return Step::run("start etcd", format!("{engine} restart {name}")).on(self);
         }
         match self.service() {
             Some(Service::Systemd(unit)) => {
@@ -217,8 +219,8 @@ impl MemberFacts {
     }
 
     /// The engine and the name of its container.
-    pub(crate) fn container(&self) -> Option<&(String, String)> {
-        self.local.as_ref()?.container.as_ref()
+    pub(crate) fn container(&self) -> Option<(&str, &str)> {
+        self.local.as_ref()?.container()
     }
 
     fn service(&self) -> Option<&Service> {

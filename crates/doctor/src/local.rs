@@ -37,8 +37,6 @@ pub(crate) struct LocalMember {
     /// `USER:GROUP` of the service.
     pub(crate) owner: Option<String>,
     pub(crate) service: Option<Service>,
-    /// The engine and the name of its container, unless a unit or the kubelet runs that.
-    pub(crate) container: Option<(String, String)>,
     /// Another service that starts the same member.
     pub(crate) rival: Option<Service>,
     /// The distribution that runs it.
@@ -126,7 +124,7 @@ impl LocalMember {
         for (other, peers) in found {
             let lists =
                 |peers: &[String], it: &Self| it.peer_urls.iter().any(|url| peers.contains(url));
-            let is_member = match other.container.is_some() || main.container.is_some() {
+            let is_member = match other.container().or(main.container()).is_some() {
                 true => report.siblings.iter().any(|it| it.service == other.service),
                 false => lists(&main_peers, &other) || lists(&peers, &main),
             };
@@ -201,7 +199,6 @@ impl LocalMember {
             wal_dir: etcd.wal_dir.clone(),
             owner: owner.or_else(|| etcd.service.as_ref().map(|_| ROOT.to_owned())),
             service: etcd.service.clone(),
-            container: etcd.container.clone().map(|it| (it.engine, it.name)),
             client_urls: etcd.client_urls(),
             rival: etcd.rival.clone(),
             version: etcd.version.clone(),
@@ -280,7 +277,6 @@ impl LocalMember {
             unmounted_dir: self.unmounted_dir.or(other.unmounted_dir),
             owner: self.owner.or(other.owner),
             service: self.service.or(other.service),
-            container: self.container.or(other.container),
             rival: self.rival.or(other.rival),
             platform: self.platform.or(other.platform),
             stop_command: self.stop_command.or(other.stop_command),
@@ -300,6 +296,10 @@ impl LocalMember {
             settings_error: self.settings_error,
             unchecked: self.unchecked,
         }
+    }
+
+    pub(crate) fn container(&self) -> Option<(&str, &str)> {
+        self.service.as_ref()?.container()
     }
 
     pub(crate) fn tls_options(&self) -> TlsOptions {

@@ -458,6 +458,20 @@ impl MemberSpec {
 }
 
 impl Service {
+    /// The engine and the name of the container that its start command starts, if that is all it does.
+    pub fn container(&self) -> Option<(&str, &str)> {
+        let Self::Command(commands) = self else { return None };
+        match commands.start.split(' ').collect::<Vec<_>>()[..] {
+            [engine @ ("docker" | "podman"), "start", name] => Some((engine, name)),
+            _ => None,
+        }
+    }
+
+    /// Its name in a plan. Unlike [`name`](Self::name), this is never part of a stored step.
+    pub fn title(&self) -> String {
+        self.container().map_or_else(|| self.name(), |(_, name)| format!("container {name}"))
+    }
+
     /// The service's name in messages.
     pub fn name(&self) -> String {
         match self {

@@ -153,7 +153,7 @@ pub fn render_summary(plan: &RecoveryPlan, now: Timestamp) -> String {
             Some(_) => format!(
                 "on {}, {} in {}; {}",
                 host.host,
-                host.service.name(),
+                host.service.title(),
                 host.data_dir.display(),
                 match (plan.has_old_data(&host), plan.other_run_holding(&host)) {
                     (true, _) => format!("old data: {}", dirs.data.old.display()),
@@ -165,7 +165,7 @@ pub fn render_summary(plan: &RecoveryPlan, now: Timestamp) -> String {
                 }
             ),
             None => {
-                format!("{} is stopped on {} and not restarted", host.service.name(), host.host)
+                format!("{} is stopped on {} and not restarted", host.service.title(), host.host)
             }
         };
         line(&host.label, what);

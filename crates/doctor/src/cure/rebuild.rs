@@ -46,7 +46,12 @@ impl Observations {
         let own = self.members.iter().find(|it| it.service().is_some());
         let own = own.filter(|_| self.cluster_file.is_none() && self.platform().is_none());
         let first = own.map(|own| first.unwrap_or(own));
-        let is_other = |it: &MemberFacts| first.is_some_and(|first| !std::ptr::eq(first, it));
+        // One run recovers all containers of this host.
+        let is_other = |it: &MemberFacts| {
+            first.is_some_and(|first| {
+                !std::ptr::eq(first, it) && first.container().and(it.container()).is_none()
+            })
+        };
 
         // `recover` takes no data from a cluster that serves, and starts none next to one.
         let must_stop =

@@ -34,11 +34,7 @@ pub(super) fn read(local: &LocalMember, limit: Duration) -> Vec<Line> {
         Some(Service::StaticPod(manifest)) => {
             read_pod_log(manifest, Path::new("/var/log/pods")).map(add_container_exit)
         }
-        Some(Service::Command(it)) => match it.start.split_once(" start ") {
-            Some((engine @ ("docker" | "podman"), name)) => read_engine(engine, name, limit),
-            _ => None,
-        },
-        None => None,
+        _ => local.container().and_then(|(engine, name)| read_engine(engine, name, limit)),
     };
     let Some(mut lines) = lines else { return Vec::new() };
     for text in local.log_file.as_deref().and_then(read_tail).unwrap_or_default().lines() {
@@ -164,7 +160,7 @@ fn read_engine(engine: &str, name: &str, limit: Duration) -> Option<Vec<Line>> {
 }
 
 fn describe_exit(code: &Value, reason: &str) -> String {
-    format!("the container ended with exit code {code} {}", reason.trim())
+    format!("the container ended with exit code {code} {}", reason.trim()).trim_end().to_owned()
 }
 
 /// The kernel's message, if it has killed an etcd since that time for lack of memory.

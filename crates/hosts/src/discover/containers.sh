@@ -44,9 +44,14 @@ resolve_volumes() {
 
 container() { # ID
   described=$(ask container inspect -f "$fields" "$1" 2>&1) || { engine_error "$described"; return; }
+  described=$(printf 'engine=%s\n%s\n' "$engine" "$described" | resolve_volumes)
+  # This usually saves a second visit.
+  each directory <<VOLUMES
+$(printf '%s\n' "$described" | sed -n 's#^mount=.*	/#/#p' | sed 'p; s#$#/data#')
+VOLUMES
   section container "$1"
   names=$(printf '%s\n' "$more" | sed -n 's#^variable /##p' | tr '\n' '|')
-  printf 'engine=%s\n%s\n' "$engine" "$described" | resolve_volumes | grep -viE '^env=[^=]*(passw|secret)' |
+  printf '%s\n' "$described" | grep -viE '^env=[^=]*(passw|secret)' |
     sed -E -e 's#^name=/#name=#' -e "/^env=(${names}ETCD_[^=]*|PATH|HOSTNAME)=/!s/^(env=[^=]*)=.*/\\1/" | body
 }
 

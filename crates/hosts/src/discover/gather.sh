@@ -2,7 +2,8 @@
 # Tells how etcd runs on this host. Reads only. Nothing secret is printed: see redact.
 #
 # `more`, set before this text, names what else to look at, one a line: "file PATH", "variables PATTERN", "lines PATH",
-# "program PATH", "directory PATH", "platform PATH", "version PATH", "image PATH", "variable /NAME".
+# "program PATH", "directory PATH", "platform PATH", "version PATH", "variable /NAME".
+# With "image PATH", only such files are read.
 # "only PATH" omits the processes of etcd that do not have this file open.
 export LC_ALL=C
 
@@ -235,6 +236,7 @@ version() { # PATH
 }
 
 main() {
+case $more in 'image '*) wanted image; return 0 ;; esac
 section system
 {
   echo "hostname=$(hostname 2>/dev/null || cat /proc/sys/kernel/hostname)"
@@ -273,7 +275,6 @@ section manifest kube-apiserver.service
 unit_text kube-apiserver.service | grep -oE -e '--(secure-port|bind-address|etcd-servers)[= ][^ "\\]+' | body
 
 containers
-wanted image
 
 for proc in /proc/[0-9]*; do ! is_etcd "$proc" || process "$proc"; done
 section mounts host

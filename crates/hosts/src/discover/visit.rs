@@ -9,7 +9,7 @@ use crate::spec::SshSettings;
 use crate::ssh::{HostError, RemoteHost, SshConnections};
 use advice::Explain;
 use futures::future::join_all;
-use std::{collections::BTreeMap, io, path::Path, process::Stdio};
+use std::{io, path::Path, process::Stdio};
 use tokio::process::Command;
 
 /// Visits all hosts at once, and reports on them in the order of `hosts`. A host that does not answer has a report that says so.
@@ -21,7 +21,7 @@ pub async fn visit_hosts(ssh: &SshSettings, hosts: &[String]) -> io::Result<Vec<
 
 /// How often a host is asked at most. A unit may refer to a script, that to a file of variables, that to a config file, and that to
 /// directories.
-const VISITS_MAX: usize = 8;
+const VISITS_MAX: usize = 10;
 
 /// Reports on the machine that this process runs on.
 pub async fn visit_this_host() -> HostReport {
@@ -65,49 +65,41 @@ async fn visit<F>(
 where
     F: Future<Output = Result<String, String>>,
 {
-    let script = gather_script(wanted.iter().map(String::as_str));
-    let mut image_files = BTreeMap::new();
-    let mut report = match examine_answer(&host, overlay, &mut image_files, run(script).await) {
-        Ok(report) => report,
-        Err(why) => {
-            let finding = Finding::Unreachable { host: host.clone(), why };
-            return HostReport { host, findings: vec![finding], ..HostReport::default() };
+    let (mut answer, mut images) = (String::new(), String::new());
+    let (mut new, mut report) = (Vec::<String>::new(), None);
+    for _ in 0..VISITS_MAX {
+        // Files of images are slow to read, so each is read once, without the rest of the host.
+        let is_image = |request: &String| request.starts_with("image ");
+        let result = if new.iter().any(is_image) {
+            new.retain(is_image);
+            run(gather_script(new.iter().map(String::as_str))).await.map(|text| images += &text)
+        } else {
+            let requests = wanted.iter().chain(&new).filter(|it| !is_image(it));
+            run(gather_script(requests.map(String::as_str))).await.map(|text| answer = text)
+        };
+        wanted.append(&mut new);
+        match result.and_then(|()| examine_answer(&host, overlay, &format!("{images}{answer}"))) {
+            // What was asked for before and is still missing is not there.
+            Ok(next) => new.extend(
+                report.insert(next).requests.iter().filter(|it| !wanted.contains(it)).cloned(),
+            ),
+            Err(why) => {
+                let findings = vec![Finding::Unreachable { host: host.clone(), why }];
+                return report.unwrap_or(HostReport { host, findings, ..HostReport::default() });
+            }
         }
-    };
-    for _ in 1..VISITS_MAX {
-        // Files of images are slow to read, so each is read once.
-        wanted
-            .retain(|it| !it.strip_prefix("image ").is_some_and(|it| image_files.contains_key(it)));
-        let before = wanted.len();
-        let is_new = |what: &&String| !wanted.contains(*what);
-        let new: Vec<_> = report.requests.iter().filter(is_new).cloned().collect();
-        wanted.extend(new);
-        // What was asked for before and is still missing is not there.
-        if wanted.len() == before {
+        if new.is_empty() {
             break;
         }
-        let script = gather_script(wanted.iter().map(String::as_str));
-        match examine_answer(&host, overlay, &mut image_files, run(script).await) {
-            Ok(next) => report = next,
-            Err(_) => break,
-        }
     }
-    report
+    report.unwrap_or_default()
 }
 
-fn examine_answer(
-    host: &str,
-    overlay: &FileOverlay,
-    image_files: &mut BTreeMap<String, String>,
-    answer: Result<String, String>,
-) -> Result<HostReport, String> {
-    let answer = answer?;
+fn examine_answer(host: &str, overlay: &FileOverlay, answer: &str) -> Result<HostReport, String> {
     if u64::try_from(answer.len()).unwrap_or(u64::MAX) > ANSWER_BYTES_MAX {
         return Err("the response is too long".to_owned());
     }
-    let mut inventory = HostInventory::parse(&answer).map_err(|error| error.to_string())?;
-    image_files.append(&mut inventory.image_files);
-    inventory.image_files.clone_from(image_files);
+    let mut inventory = HostInventory::parse(answer).map_err(|error| error.to_string())?;
     overlay.apply(&mut inventory);
     Ok(examine_host(host, &inventory))
 }

@@ -121,6 +121,14 @@ fn discover_member(
     })?;
     match found.platform() {
         Some(platform) => Err(refuse(platform)),
+        None if found.spec.hosts.len() > 1 => match &found.stopped[..] {
+            [only] => Ok((only.clone(), found)),
+            _ => Err(Failure::new(
+                Exit::Refused,
+                "this host has several members",
+                "stop only the container of the member to replace, and try again",
+            )),
+        },
         None => Ok((found.spec.resolve_hosts().remove(0).label, found)),
     }
 }

@@ -113,7 +113,7 @@ fn describe_stop(plan: &RecoveryPlan) -> String {
     let hosts = plan.hosts();
     let stopped = hosts.iter().filter(|host| plan.touches(host));
     let names = stopped
-        .flat_map(|it| list_stopped_clients(plan, it).into_iter().chain([it.service.name()]));
+        .flat_map(|it| list_stopped_clients(plan, it).into_iter().chain([it.service.title()]));
     let mut text = Vec::from_iter(names.collect::<BTreeSet<_>>()).join(", ");
     text.extend(plan.replaced_member().map(|name| format!(", only on {name}")));
     let dropped = hosts.iter().filter(|host| plan.touches(host) && host.member.is_none());

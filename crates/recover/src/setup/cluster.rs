@@ -59,6 +59,8 @@ pub struct DiscoveredCluster {
     pub warnings: Vec<String>,
     /// What would stop a recovery after an outage.
     pub risks: Vec<String>,
+    /// The members whose etcd is not running.
+    pub stopped: Vec<String>,
 }
 
 impl DiscoveredCluster {
@@ -168,6 +170,8 @@ impl<'a> DiscoveryRequest<'a> {
         let siblings = Vec::from_iter(hosts.iter_mut().flat_map(PreparedHost::split_siblings));
         hosts.extend(siblings);
         let risks = hosts.iter().flat_map(PreparedHost::list_risks).collect();
+        let stopped = hosts.iter().flat_map(|it| &it.report.etcd).filter(|it| !it.running);
+        let stopped = stopped.map(|it| it.config.name().to_owned()).collect();
         let (mut spec, mut findings) = self.describe(&hosts, known);
         for (host, spec) in hosts.iter_mut().zip(&mut spec.hosts) {
             host.complete(spec, is_alone);
@@ -193,7 +197,7 @@ impl<'a> DiscoveryRequest<'a> {
             }
             setups.insert(host.label, setup);
         }
-        Ok(DiscoveredCluster { spec, setups, warnings, risks })
+        Ok(DiscoveredCluster { spec, setups, warnings, risks, stopped })
     }
 
     /// The members whose files are in the backups, each with those backups.

@@ -61,16 +61,15 @@ pub(super) fn find_container_etcds(
             fields.get("auto-remove") == Some("true") || fields.get("task").is_some();
         let service = (!is_temporary).then(|| Service::Command(container_commands(&engine, &name)));
         let running = fields.get("status") == Some("running");
-        // A script or a user namespace can change the user, which the data's owner then shows.
-        let owner =
-            etcd.data_owner(inventory).filter(|it| !it.starts_with("0:")).map(str::to_owned);
-        let user = find_user(fields, &launch, files)
-            .map(|user| owner.clone().filter(|_| running).unwrap_or(user));
+        // The data's owner shows if a script drops root, or a user namespace shifts the IDs.
+        let owner = etcd.data_owner(inventory).map(str::to_owned);
+        let is_shifted = |owner: &String| owner.find(':') > Some("65535".len());
+        let user = owner.clone().filter(is_shifted).or_else(|| find_user(fields, &launch, files));
         Some(HostEtcd {
             service,
             running,
             was_started: true,
-            owner: owner.or(user.clone()),
+            owner: user.clone().or(owner),
             // A derived image has its own version numbers.
             version: etcd.version.clone().filter(|it| it.starts_with("3.")),
             container: Some(EtcdContainer { engine, name, user, fields: fields.clone(), launch }),

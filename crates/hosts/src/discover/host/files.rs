@@ -59,7 +59,8 @@ impl HostFiles for InventoryFiles<'_> {
     fn read_script(&self, path: &Path) -> Option<String> {
         let path = path.to_str()?;
         let known = self.inventory.programs.get(path).cloned();
-        let text = known.or_else(|| self.read_missing("program", path)).filter(|it| !it.is_empty())?;
+        let text =
+            known.or_else(|| self.read_missing("program", path)).filter(|it| !it.is_empty())?;
         self.scripts.borrow_mut().insert(path.into());
         Some(text)
     }
