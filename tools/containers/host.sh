@@ -15,6 +15,7 @@ binary=$(realpath -e "$1") script=$(realpath -e "$2")
 disk=$NODE/disk
 mount -t tmpfs -o mode=755 run /run
 ip link set lo up
+echo 0 >/proc/sys/net/ipv4/icmp_ratemask # in this namespace, so that failing DNS queries do not time out
 mount -t overlay -o "lowerdir=$LIFEBOAT_ENGINES:$LIFEBOAT_HOSTS,upperdir=$NODE/upper,workdir=$NODE/work" node "$disk"
 rm -r "$disk"/usr/bin/etcd* "$disk"/usr/lib/systemd/system/etcd.service "$disk"/{etc/default,etc/init.d,var/lib}/etcd
 echo "$node_name" >"$disk/etc/hostname"

@@ -26,7 +26,7 @@ say 'the chosen etcd is stopped, and only the other runs'
 compose apisix stop
 rm -r "$(volume_path apisix_data)/data/member"
 expect '1|3' lifeboat doctor
-does_not_print milvus
+does_not_print '^ {7}.*milvus' # in a command of the cure
 follow_cure
 has_keys a
 follow_hint 0 'lifeboat recover commit'
