@@ -103,7 +103,7 @@ pub(crate) fn render(
 {usage}
 #
 # If etcd has restarted with no data, this restores the last point before that.
-PATH=$PATH:/usr/local/bin:/opt/bin # sudo may omit these
+command -v lifeboat >/dev/null || PATH=/usr/local/bin:/opt/bin:$PATH # sudo may omit these
 lifeboat recover run --sheet --backup {url} --cluster {}{identity}{platform} \"$@\"
 exit # with the command's status
 }} # End of the sheet. Keep its line breaks.
