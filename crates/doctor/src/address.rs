@@ -48,7 +48,7 @@ pub(crate) fn read(member: &mut MemberFacts) {
         };
         // An advertised address may be forwarded to the host, so it counts only if it fails.
         if matches!(member.fault(), Some(FaultKind::Refused | FaultKind::Silent))
-            && local.container().is_none()
+            && !local.has_own_network
         {
             facts.missing = find_missing(&list_addresses(local, "advertise-client-urls"));
         }
@@ -56,7 +56,7 @@ pub(crate) fn read(member: &mut MemberFacts) {
         if differs && !urls.iter().any(connects) {
             facts.stale_urls = urls;
         }
-    } else if !matches!(local.service, Some(Service::Command(_))) {
+    } else if !local.has_own_network && !matches!(local.service, Some(Service::Command(_))) {
         // A container that a command starts may have its own network.
         let addresses = list_addresses(local, "listen-");
         facts.missing = find_missing(&addresses);

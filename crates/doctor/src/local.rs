@@ -37,6 +37,8 @@ pub(crate) struct LocalMember {
     /// `USER:GROUP` of the service.
     pub(crate) owner: Option<String>,
     pub(crate) service: Option<Service>,
+    /// Whether it listens in a container's network.
+    pub(crate) has_own_network: bool,
     /// Another service that starts the same member.
     pub(crate) rival: Option<Service>,
     /// The distribution that runs it.
@@ -200,6 +202,7 @@ impl LocalMember {
             owner: owner.or_else(|| etcd.service.as_ref().map(|_| ROOT.to_owned())),
             service: etcd.service.clone(),
             client_urls: etcd.client_urls(),
+            has_own_network: etcd.has_own_network(),
             rival: etcd.rival.clone(),
             version: etcd.version.clone(),
             client_tls: etcd.certificates.clone().unwrap_or_default(),
@@ -277,6 +280,7 @@ impl LocalMember {
             unmounted_dir: self.unmounted_dir.or(other.unmounted_dir),
             owner: self.owner.or(other.owner),
             service: self.service.or(other.service),
+            has_own_network: self.has_own_network || other.has_own_network,
             rival: self.rival.or(other.rival),
             platform: self.platform.or(other.platform),
             stop_command: self.stop_command.or(other.stop_command),

@@ -171,6 +171,8 @@ pub(crate) async fn read_host_facts(
         runs::read(member);
     };
     let limit = deadline.saturating_duration_since(Instant::now()).max(process::LIMIT);
+    // An engine does not respond while it restarts the container.
+    let limit = if member.container().is_some() { limit * 6 } else { limit };
     let read_log = move |member: &mut MemberFacts| logs::read(member, limit);
     let (certificates, files, log) = tokio::join!(
         timeout_at(deadline, certificates::read(&mut with_certificates, connector)),

@@ -64,7 +64,7 @@ pub(crate) async fn find_etcd(
     let needed = series.map_or("etcd".to_owned(), |(major, minor)| format!("etcd {major}.{minor}"));
     let help = format!(
         "install {needed} from https://github.com/etcd-io/etcd/releases or the cluster's etcd \
-         image, and put it on PATH or pass --etcd BINARY"
+         image (`docker cp`), and put it on PATH or pass --etcd BINARY"
     );
     Err(DrillError::new(cause, format!("the drill needs {needed}, but found {found}"), help))
 }

@@ -178,6 +178,11 @@ pub(crate) fn program_in_container(
         working_dir: Path::new("/").join(working_dir),
         mounts: read_mounts(tool, &options, &around.working_dir),
         image: Some(image.clone()),
+        ports: options
+            .values(&["p", "publish"])
+            .filter(|_| options.last_value(&["net", "network"]) != Some("host"))
+            .map(str::to_owned)
+            .collect(),
     })
 }
 

@@ -9,7 +9,7 @@ pub const IMAGE_ROOT: &str = "/.image";
 
 impl Launch {
     /// What the engine starts. The fields are `engine`, `id`, `name`, `image`, `workdir`, and any
-    /// number of `arg`, `env` and `mount`. A vertical tab stands for a line break.
+    /// number of `arg`, `env`, `mount` and `port`. A vertical tab stands for a line break.
     pub fn of_container(fields: &Properties) -> Self {
         let get = |key| fields.get(key).unwrap_or_default();
         let mut mounts = MountTable::default();
@@ -30,6 +30,7 @@ impl Launch {
             working_dir: Path::new("/").join(get("workdir")),
             mounts,
             image: Some(get("image").to_owned()),
+            ports: lines("port").filter(|_| get("network") != "host").collect(),
         }
     }
 

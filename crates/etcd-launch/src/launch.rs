@@ -37,6 +37,8 @@ pub struct Launch {
     pub mounts: MountTable,
     /// The image of its container, if it runs in one.
     pub image: Option<String>,
+    /// The published ports of its container, as `[IP:]HOST-PORT:PORT[/tcp]`.
+    pub ports: Vec<String>,
 }
 
 /// What the reader may ask of the host. `None`, or nothing, is the answer for a file that is not there, or is not known yet.

@@ -223,7 +223,7 @@ impl SystemdUnit {
             variables: variables.clone(),
             working_dir: working_dir.clone().into(),
             mounts: mounts.clone(),
-            image: None,
+            ..Launch::default()
         };
         let commands = self.parse_commands(lines, &variables).into_iter();
         commands.filter(|command| !command.is_empty()).map(launch).collect()

@@ -79,8 +79,6 @@ pub struct HostSetup {
     /// Those of the settings that the run installs.
     #[serde(skip)]
     pub(crate) start_risks: Option<StartRisks>,
-    /// Whether a container engine has reported etcd's data directory.
-    pub(crate) in_container: bool,
     pub(crate) platform: Option<Installation>,
     pub(crate) backups: Option<BackupService>,
 }
@@ -164,9 +162,9 @@ impl HostSetup {
             facts.etcd_version = self.etcd_version.clone().filter(|_| self.platform.is_none());
             (facts.service_disabled, facts.etcd_name) = (false, None);
         }
-        if self.in_container {
-            // Another container's etcd may run, and Bitnami's image adds files to the directory.
-            (facts.data_elsewhere, facts.etcd_version) = (None, self.etcd_version.clone());
+        if host.service.container().is_some() {
+            facts.etcd_version.clone_from(&self.etcd_version);
+            // The engine has named the directory, to which Bitnami's image adds files.
             facts.data.iter_mut().for_each(|data| data.foreign = None);
         }
         // A distribution names its members and renews its certificates when it starts.

@@ -42,7 +42,7 @@ impl Evidence {
         evidence.findings.extend(crate::recovery::check(&cluster.name));
         if let Some(last) = backups::find_last(&facts.listing, now) {
             evidence.check_identities(last, repository, expected);
-            evidence.check_files(&facts.listing, last, expected);
+            evidence.check_files(&facts.listing, last, expected, cluster);
             evidence.findings.extend(check_disk(cluster, url));
             let members = last.manifest.etcd.members.len();
             evidence.findings.extend(sheet::check(cluster, repository, members));
@@ -86,7 +86,13 @@ impl Evidence {
         self.findings.push(Finding::problem(FindingKind::KeyMissing, message, help));
     }
 
-    fn check_files(&mut self, listing: &Listing, last: &ListedBackup, expected: &Expectations) {
+    fn check_files(
+        &mut self,
+        listing: &Listing,
+        last: &ListedBackup,
+        expected: &Expectations,
+        cluster: &ClusterSettings,
+    ) {
         let own = files::find_own(listing, last, expected);
         let paths = list_host_paths(&expected.include, expected.discovery_root.as_deref());
         let missing = files::list_missing(own, &paths);
@@ -112,7 +118,12 @@ impl Evidence {
         }
         let hosts = listing.list_host_files().into_iter().filter(|it| !has_left(it, last)).count();
         let members = last.manifest.etcd.members.len();
-        if (1..members).contains(&hosts) {
+        // The members of a Compose project share this host.
+        let is_here =
+            |url: &&String| url.contains("127.0.0.1:") || url.contains(etcd_live::CONTAINER_SUFFIX);
+        if (1..members).contains(&hosts)
+            && cluster.endpoints.iter().filter(is_here).count() < members
+        {
             self.notes.push(format!(
                 "the backups have the certificates and configuration of {hosts} of {members} members' hosts; run `lifeboat init` on the others"
             ));

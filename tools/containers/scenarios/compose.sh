@@ -18,10 +18,13 @@ say 'the volume is deleted'
 compose apisix down --volumes
 compose apisix up --detach
 has_keys
+eventually is_loss_reported
+systemctl stop lifeboat # as an interrupted run leaves it
 follow_status
 has_keys a b
 equal "$(find "$data/member" ! -uid 1001)" ''
 follow_hint 0 'lifeboat recover rollback'
+expect 0 systemctl is-active lifeboat
 has_keys
 follow_status
 has_keys a b

@@ -49,7 +49,7 @@ fn find(command: &[&str]) -> Option<Launch> {
         variables: vec![EnvVariable::parse("OUTSIDE=yes", "unit").unwrap()],
         working_dir: "/srv".into(),
         mounts: MountTable::of_host(),
-        image: None,
+        ..Launch::default()
     };
     let files = Files(files.into(), Properties::default());
     launch.find_program(&files, &|launch| launch.is_etcd(&files))

@@ -273,7 +273,7 @@ fn describe_member(
         config.peer_urls()
     });
     let listed = known.map(|member| member.client_urls.clone()).filter(|urls| !urls.is_empty());
-    let listed = listed.filter(|_| etcd.isolated_container().is_none());
+    let listed = listed.filter(|_| !etcd.has_own_network());
     MemberSpec { name, peer_urls, client_urls: listed.unwrap_or_else(|| etcd.client_urls()) }
 }
 

@@ -12,6 +12,7 @@ network={{.HostConfig.NetworkMode}}
 auto-remove={{.HostConfig.AutoRemove}}
 task={{index .Config.Labels "com.docker.swarm.task.id"}}
 project={{index .Config.Labels "com.docker.compose.project"}}
+project-dir={{index .Config.Labels "com.docker.compose.project.working_dir"}}
 env=HOSTNAME={{.Config.Hostname}}
 arg={{.Path}}
 {{range .Args}}arg={{join (split . (printf "%c" 10)) "\v"}}
@@ -19,16 +20,24 @@ arg={{.Path}}
 {{end}}{{range .Mounts}}volume={{.Name}}
 mount={{.Destination}}{{printf "%c" 9}}{{.Source}}
 {{end}}{{range .NetworkSettings.Networks}}address={{.IPAddress}}
-{{end}}{{range $port, $all := .HostConfig.PortBindings}}{{range $all}}port={{$port}} {{.HostPort}} {{.HostIP}}
+{{end}}{{range $port, $all := .HostConfig.PortBindings}}{{range $all}}port={{.HostIP}}:{{.HostPort}}:{{$port}}
 {{end}}{{end}}'
 
 ask() { timeout 10 "$engine" "$@" </dev/null; }
 engine_error() { section engine-error "$engine"; printf '%s\n' "$1" | tail -n 1 | body; }
 
-# A volume with a driver or a device is mounted only while its container runs.
-resolve_volumes() {
+attached_units() { # PROJECT-DIRECTORY: the active units that run `compose up` there in the foreground
+  for path in $(grep -lsE '^ExecStart=.*compose.* up' /etc/systemd/system/*.service); do
+    grep -qwF "$1" "$path" && ! grep -qE ' (-d|--detach|--wait)' "$path" &&
+      systemctl is-active "${path##*/}" | grep -q ^activ && echo "unit=${path##*/}"
+  done
+}
+
+complete_fields() {
   while IFS= read -r field; do
     case $field in
+      project-dir=/*) attached_units "${field#*=}" ;;
+      # A volume with a driver or a device is mounted only while its container runs.
       volume=) kind=local: ;;
       volume=*) kind=$(ask volume inspect -f '{{.Driver}}:{{with index .Options "device"}}{{index $.Options "o"}} {{.}}{{end}}' "${field#*=}") ;;
       mount=*)
@@ -44,7 +53,7 @@ resolve_volumes() {
 
 container() { # ID
   described=$(ask container inspect -f "$fields" "$1" 2>&1) || { engine_error "$described"; return; }
-  described=$(printf 'engine=%s\n%s\n' "$engine" "$described" | resolve_volumes)
+  described=$(printf 'engine=%s\n%s\n' "$engine" "$described" | complete_fields)
   # This usually saves a second visit.
   each directory <<VOLUMES
 $(printf '%s\n' "$described" | sed -n 's#^mount=.*	/#/#p' | sed 'p; s#$#/data#')

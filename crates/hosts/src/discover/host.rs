@@ -20,6 +20,7 @@ mod pods;
 mod processes;
 mod selection;
 mod units;
+mod urls;
 
 pub use engine::{EtcdContainer, has_container_engine};
 
@@ -94,6 +95,8 @@ pub struct HostEtcd {
     pub service: Option<Service>,
     /// Its container, unless a unit or the kubelet runs that.
     pub container: Option<EtcdContainer>,
+    /// The host's URL for its client port, if a container publishes that.
+    pub published_url: Option<String>,
     /// The needed settings that only its process shows, which are unknown once it has stopped.
     pub transient_settings: Vec<&'static str>,
     /// A unit that also starts it, although it has a static pod, or the reverse.
@@ -220,6 +223,12 @@ impl HostReport {
             };
             self.report_missing("etcd service", &format!("{} {hint}", etcd.title));
         }
+        if let Some(unit) = etcd.container.as_ref().and_then(|it| it.fields.get("unit")) {
+            let hint = format!(
+                "{unit} runs `compose up` without --detach, and may restart or remove etcd: stop that unit before a recovery"
+            );
+            self.report_missing("etcd service", &hint);
+        }
         if etcd.isolated_container().is_some() && etcd.client_urls().is_empty() {
             self.report_missing(
                 "client URL",
@@ -231,11 +240,15 @@ impl HostReport {
             let hint = format!("cannot resolve {written} in {origin}");
             self.report_missing(setting, &hint);
         }
-        if let (None, Some(dir)) = (&etcd.data_dir, etcd.config.data_dir()) {
-            self.report_missing(
-                "data-dir",
-                &format!("{dir} is not mounted from a host directory or a local volume"),
-            );
+        let wal_dir = etcd.config.wal_dir().map(str::to_owned);
+        for (setting, found, dir) in [
+            ("data-dir", &etcd.data_dir, etcd.config.data_dir()),
+            ("wal-dir", &etcd.wal_dir, wal_dir),
+        ] {
+            if let (None, Some(dir)) = (found, dir) {
+                let hint = format!("{dir} is not mounted from a host directory or a local volume");
+                self.report_missing(setting, &hint);
+            }
         }
         let has_tls = etcd.config.client_urls().iter().any(|url| url.starts_with("https:"));
         match &etcd.certificates {
@@ -281,6 +294,7 @@ impl HostEtcd {
         let mut dirs = dirs.map(|dir| launch.working_dir.join(dir));
         Ok(Self {
             title: title.to_owned(),
+            published_url: urls::find_published(&config, &launch.ports, &inventory.system),
             unmounted_dir: dirs.find(|dir| {
                 !launch.mounts.contains(dir)
                     || launch.mounts.path_on_host(dir).iter().any(is_in_image)

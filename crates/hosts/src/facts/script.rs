@@ -35,7 +35,13 @@ pub fn inspection_script(host: &ResolvedHost, frame: &ScriptFrame<'_>) -> String
 
 /// The call that reports `data-elsewhere` if the running etcd uses another data directory.
 pub fn find_open_data_dir(host: &ResolvedHost, run_dir: &str) -> String {
-    format!("find_open_data {} {}\n", service_arguments(host, run_dir), quote_path(&host.data_dir))
+    let service = match host.service.container() {
+        Some((engine, name)) => {
+            format!("container \"$({engine} inspect -f '{{{{.ID}}}}' {name})\"")
+        }
+        None => service_arguments(host, run_dir),
+    };
+    format!("find_open_data {service} {}\n", quote_path(&host.data_dir))
 }
 
 /// The call that reports the run whose data is in `data_dir`, as `placed`.

@@ -63,6 +63,7 @@ find_open_data() { # KIND SERVICE DATA-DIR: reports nothing if several processes
   own='' all=''
   for proc in /proc/[0-9]*; do
     is_process "$proc" etcd || continue
+    [ "$1" != container ] || grep -qsF "$2" "$proc/cgroup" || continue # by its ID
     all="$all $proc"
     [ "$1" != unit ] || ! grep -qF "/$2" "$proc/cgroup" 2>/dev/null || own="$own $proc"
   done

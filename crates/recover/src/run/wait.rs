@@ -105,9 +105,7 @@ impl RecoveryRun<'_> {
         &self,
         is_asked: impl Fn(&str) -> bool,
     ) -> Vec<String> {
-        let hosts = self.fleet.present_hosts().filter(|(host, _)| {
-            is_asked(&host.label) && self.plan.setup_of(host).is_none_or(|it| !it.in_container)
-        });
+        let hosts = self.fleet.present_hosts().filter(|(host, _)| is_asked(&host.label));
         let asking = hosts.map(async |(host, remote)| {
             let frame = self.plan.script_frame(host);
             let run_dir = frame.run_dir();

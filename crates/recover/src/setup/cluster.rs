@@ -260,7 +260,7 @@ impl<'a> DiscoveryRequest<'a> {
         }
         let report = visit_this_host().await;
         members.iter().all(|member| {
-            let mut etcds = report.all_etcds().filter(|it| it.isolated_container().is_some());
+            let mut etcds = report.all_etcds().filter(|it| it.has_own_network());
             etcds.any(|it| {
                 it.config.name() == member.name
                     && it.config.client_urls().iter().any(|url| member.client_urls.contains(url))

@@ -190,7 +190,6 @@ impl PreparedHost {
     /// Records what the run needs to know about the selected etcd.
     fn read_etcd(&mut self) {
         let Some(etcd) = &self.report.etcd else { return };
-        self.setup.in_container = etcd.container.is_some();
         self.setup.etcd_version.clone_from(&etcd.version);
         if !self.setup.files.is_empty() {
             let mut risks = StartRisks::of(etcd);

@@ -6,6 +6,10 @@
 is_running() { systemctl is-active lifeboat 2>/dev/null | grep -q ^activ; }
 is_enabled() { [ "$(systemctl is-enabled lifeboat 2>/dev/null)" = enabled ]; }
 disable_service() { ! is_enabled || systemctl disable lifeboat; }
+# An enabled service may have been stopped by an earlier run that was interrupted.
+start_service() {
+  if is_enabled || [ -e "$run_dir/backups-were-running" ]; then systemctl start lifeboat; fi
+}
 
 # A running service would store whatever etcd and the files hold halfway through the recovery.
 pause_backups() {
@@ -19,7 +23,7 @@ pause_backups() {
 
 undo_pause() {
   [ ! -e "$run_dir/backups-were-enabled" ] || systemctl enable lifeboat || true
-  [ ! -e "$run_dir/backups-were-running" ] || systemctl start lifeboat 9>&- || true
+  start_service 9>&- || true
 }
 
 # The service keeps the binary that runs `init`, so an installed one is preferred.
@@ -57,7 +61,7 @@ set_up() {
 restart() {
   run_lifeboat backup --quiet --wait 5m
   result=$?
-  if is_enabled || [ -e "$run_dir/backups-were-running" ]; then systemctl start lifeboat || return; fi
+  start_service || return
   return $result
 }
 

@@ -1,18 +1,9 @@
 //! etcd in a container that Docker or Podman runs without a unit, as with Compose and RKE1.
 
 use super::{HostEtcd, HostReport, containers::container_commands, files::InventoryFiles};
-use crate::{
-    discover::{distribution::port_of, gather::HostInventory},
-    spec::Service,
-};
+use crate::{discover::gather::HostInventory, spec::Service};
 use etcd_launch::{EnvVariable, EtcdConfig, HostFiles, Launch, Properties};
-use etcd_live::CONTAINER_SUFFIX;
-use std::{
-    env,
-    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
-    path::Path,
-    process::Command,
-};
+use std::{env, path::Path, process::Command};
 
 /// The container of an etcd.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -105,45 +96,7 @@ fn find_user(fields: &Properties, launch: &Launch, files: &InventoryFiles<'_>) -
     Some(format!("{uid}:{}", group.parse().ok().or_else(|| look_up(3)).unwrap_or(0)))
 }
 
-impl HostEtcd {
-    /// Its container, if that has its own network. The host may not reach what it advertises.
-    pub fn isolated_container(&self) -> Option<&EtcdContainer> {
-        self.container.as_ref().filter(|it| it.fields.get("network") != Some("host"))
-    }
-
-    /// The URLs at which a client on its host reaches it.
-    pub fn client_urls(&self) -> Vec<String> {
-        match self.isolated_container() {
-            Some(container) => self.listen_urls().filter_map(|it| container.expose(it)).collect(),
-            None => self.config.client_urls(),
-        }
-    }
-
-    pub(super) fn listen_urls(&self) -> impl Iterator<Item = &str> {
-        let urls = self.config.get("listen-client-urls").unwrap_or("http://localhost:2379");
-        urls.split(',').map(str::trim)
-    }
-}
-
 impl EtcdContainer {
-    /// The host's URL for a listen URL: its published port, or else the container's name.
-    fn expose(&self, url: &str) -> Option<String> {
-        let (scheme, port) = (url.split_once("://")?.0, port_of(url)?);
-        let published = self.fields.get_all("port").find_map(|binding| {
-            let (port, ip) = binding.strip_prefix(&format!("{port}/tcp "))?.split_once(' ')?;
-            let ip = match ip.parse() {
-                Ok(IpAddr::V6(Ipv6Addr::UNSPECIFIED)) => Ipv6Addr::LOCALHOST.into(),
-                Ok(IpAddr::V4(Ipv4Addr::UNSPECIFIED)) | Err(_) => Ipv4Addr::LOCALHOST.into(),
-                Ok(ip) => ip,
-            };
-            Some(SocketAddr::new(ip, port.parse().ok().filter(|port| *port != 0)?).to_string())
-        });
-        // No certificate is valid for that name.
-        let named = (self.engine == "docker" && scheme == "http")
-            .then(|| format!("{}{CONTAINER_SUFFIX}:{port}", self.name));
-        Some(format!("{scheme}://{}", published.or(named)?))
-    }
-
     /// Copies etcd from the image, which a compromised container cannot have changed. It blocks.
     pub fn copy_etcd(&self, to: &Path) -> Option<()> {
         let run = |arguments: &[&str]| {

@@ -123,7 +123,7 @@ impl EtcdProcess {
                 Some(theirs) => MountTable::from_mountinfo(theirs, ours),
                 None => MountTable::of_host(),
             },
-            image: None,
+            ..Launch::default()
         }
     }
 

@@ -35,6 +35,12 @@ impl HostReport {
         if meant.iter().any(|etcd| etcd.running) {
             meant.retain(|etcd| etcd.running || etcd.container.is_none());
         }
+        let is_foreign = |etcd: &HostEtcd| {
+            meant.iter().all(|it| !it.running && it.container.is_some() && !it.is_sibling(etcd))
+        };
+        let other = serving.iter().find(|etcd| etcd.running && is_foreign(etcd));
+        let other = other.map(|etcd| format!("{} has that endpoint: stop it, or ", etcd.title));
+        meant.retain(|_| other.is_none());
         let (kept, ignored) = self.all_etcds().cloned().partition(|etcd| match meant.is_empty() {
             true => etcd.container.is_none(),
             false => meant.iter().any(|it| it == etcd || it.is_sibling(etcd)),
@@ -47,7 +53,7 @@ impl HostReport {
             let (urls, dir) = (endpoints.join(", "), dir.unwrap_or_default());
             self.report_missing(
                 "etcd",
-                &format!("no container serves {urls}{dir}, as the config file states"),
+                &format!("no container serves {urls}{dir}; {}correct `endpoints` and `fill-from` in the config file if etcd has moved", other.unwrap_or_default()),
             );
         }
     }
@@ -101,17 +107,6 @@ impl Finding {
 }
 
 impl HostEtcd {
-    /// All URLs that a client on its host can try, in order.
-    pub fn endpoints(&self) -> Vec<String> {
-        let mut endpoints = self.client_urls();
-        for url in self.listen_urls().map(|url| url.replace("//0.0.0.0:", "//127.0.0.1:")) {
-            if self.isolated_container().is_none() && !endpoints.contains(&url) {
-                endpoints.push(url);
-            }
-        }
-        endpoints
-    }
-
     /// Whether both are containers of one project, and different members of one cluster.
     pub fn is_sibling(&self, other: &Self) -> bool {
         let lists = |one: &Self, other: &Self| {

@@ -47,10 +47,14 @@ fn variable_is_requested_only_if_it_is_used() {
 #[test]
 fn client_url_is_one_that_the_host_reaches() {
     for (fields, url) in [
-        ("port=2379/tcp 12379 ", "http://127.0.0.1:12379"),
-        ("port=2379/tcp 2379 10.0.0.1", "http://10.0.0.1:2379"),
-        ("port=2379/tcp  ", "http://a.docker.alt:2379"),
-        ("port=2380/tcp 2379 ", "http://a.docker.alt:2379"),
+        ("port=:12379:2379/tcp", "http://127.0.0.1:12379"),
+        ("port=10.0.0.1:2379:2379/tcp", "http://10.0.0.1:2379"),
+        ("port=::2379/tcp", "http://a.docker.alt:2379"),
+        ("port=:2379:2380/tcp", "http://a.docker.alt:2379"),
+        (
+            "port=:2379:2379/tcp\narg=--listen-client-urls=https://0.0.0.0:2379\narg=--advertise-client-urls=https://a.example:2379",
+            "https://a.example:2379",
+        ),
         ("network=host", "http://etcd:2379"),
     ] {
         let fields = format!("{ETCD}\narg=--advertise-client-urls=http://etcd:2379\n{fields}");
@@ -60,14 +64,18 @@ fn client_url_is_one_that_the_host_reaches() {
 
 #[test]
 fn selection_needs_the_endpoint_and_the_data_directory_to_agree() {
-    let published = format!("{ETCD}\nport=2379/tcp 2379 ");
+    let published = format!("{ETCD}\nport=:2379:2379/tcp");
     let both = [("a", ETCD), ("b", published.as_str())];
+    let running = format!("{published}\nstatus=running");
+    let swapped = [both[1], ("c", running.as_str())];
     for (containers, endpoint, dir, expected) in [
         (&both[..], "localhost:2379", None, Some("container b")),
         (&both, "http://a.docker.alt:2379", Some("/srv/a"), Some("container a")),
         (&both, "http://192.0.2.1:2379", Some("/srv/a"), Some("container a")),
         (&both, "http://192.0.2.1:2379", None, None),
         (&both, "http://127.0.0.1:2379", Some("/srv/a"), None),
+        (&swapped, "http://127.0.0.1:2379", Some("/srv/b"), None),
+        (&swapped, "http://127.0.0.1:2379", Some("/srv/c"), Some("container c")),
         // The cluster's own container was removed.
         (&both[..1], "http://127.0.0.1:2379", Some("/srv/b"), None),
         (&both[1..], "http://127.0.0.1:2379", Some("/srv/c"), None),
@@ -85,4 +93,10 @@ fn engine_error_is_reported_unless_a_unit_runs_etcd() {
     let unit = ("unit etcd.service", "[Service]\nExecStart=/usr/bin/etcd --data-dir /d");
     assert!(host(&[], &[error]).findings[1].to_string().contains("docker: it is not running"));
     assert_eq!(host(&[], &[error, unit]).findings, []);
+}
+
+#[test]
+fn wal_outside_a_volume_is_reported() {
+    let findings = host(&[("a", &format!("{ETCD}\narg=--wal-dir=/wal"))], &[]).findings;
+    assert!(findings[0].to_string().contains("/wal is not mounted"), "{findings:?}");
 }
