@@ -18,8 +18,8 @@ use std::{
 };
 
 const TAIL_BYTES: u64 = 256 << 10;
-/// Docker records a start only after etcd may have written its first lines.
-const START_DELAY: Duration = Duration::from_millis(200);
+/// What etcd 3.5 and later, and etcd 3.4, log once at each start.
+const FIRST_MESSAGES: &[&str] = &["Running: ", "etcd Version: "];
 
 /// Returns no line if there is no readable log.
 pub(super) fn read(local: &LocalMember, limit: Duration) -> Vec<Line> {
@@ -140,16 +140,7 @@ fn read_engine(engine: &str, name: &str, limit: Duration) -> Option<Vec<Line>> {
     let state: Value = serde_json::from_str(&state).ok()?;
     let script = r#"exec "$0" logs --timestamps --tail 1000 "$1" 2>&1"#;
     let log = run_tool("sh", &["-c", script, engine, name], limit).unwrap_or_default();
-    // One log has all starts.
-    let started = read_time(&state["StartedAt"])?.checked_sub(START_DELAY).ok()?;
-    let parse = |line: &str| {
-        let (at, text) = line.split_once(' ')?;
-        let at: Timestamp = at.parse().ok()?;
-        let start = if at < started { "earlier" } else { "last" }.to_owned();
-        Some(Line { start, at, text: text.to_owned(), is_supervisor: false })
-    };
-    let mut lines = Vec::from_iter(log.lines().filter_map(parse));
-    lines.sort_by_key(|line| line.at);
+    let mut lines = parse_engine_log(&log);
     if state["Status"] != "running" && state["ExitCode"] != 0 {
         let error = state["Error"].as_str().unwrap_or_default();
         let reason = if state["OOMKilled"] == true { "OOMKilled" } else { error };
@@ -157,6 +148,22 @@ fn read_engine(engine: &str, name: &str, limit: Duration) -> Option<Vec<Line>> {
         insert(&mut lines, at, describe_exit(&state["ExitCode"], reason), true);
     }
     Some(lines)
+}
+
+/// One log has all starts of a container, each line with its time.
+pub(super) fn parse_engine_log(log: &str) -> Vec<Line> {
+    let mut starts = 0;
+    let parse = |line: &str| {
+        let (at, text) = line.split_once(' ')?;
+        starts += u32::from(super::has_any(text, FIRST_MESSAGES));
+        Some(Line {
+            start: starts.to_string(),
+            at: at.parse().ok()?,
+            text: text.to_owned(),
+            is_supervisor: false,
+        })
+    };
+    log.lines().filter_map(parse).collect()
 }
 
 fn describe_exit(code: &Value, reason: &str) -> String {

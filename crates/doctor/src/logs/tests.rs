@@ -277,3 +277,21 @@ fn an_emptied_member_that_lists_only_itself_is_offered_a_replacement_first() {
         assert_eq!(diagnosis.has_quorum, None);
     }
 }
+
+#[test]
+fn restarting_container_reports_its_last_exit() {
+    let entries = [
+        ("info", "Running: "),
+        ("info", "received signal; shutting down"),
+        ("info", "Running: "),
+        ("panic", "failed to open database"),
+        ("info", "Running: "),
+    ];
+    let lines = entries.map(|(level, text)| {
+        format!("1970-01-01T00:00:01Z {{\"level\":\"{level}\",\"msg\":\"{text}\"}}\n")
+    });
+    for count in [4, 5] {
+        let log = super::analyse(&super::sources::parse_engine_log(&lines[..count].concat()), 2);
+        assert!(log.exit_has(&["failed to open database"]), "{:?}", log.exit);
+    }
+}
