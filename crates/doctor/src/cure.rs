@@ -54,6 +54,10 @@ impl Observations {
 
     /// A command for the examined cluster.
     pub(crate) fn suggest(&self, text: impl Into<String>, command: &Suggestion) -> Step {
+        if self.invocation.is_other_etcd && matches!(command.verb, Verb::Recover | Verb::Replace) {
+            let how = "this host's config file is for another etcd, so use `lifeboat recover` with a cluster file";
+            return Step::manual(format!("{}; {how}", text.into()));
+        }
         let file = self.cluster_file.iter().map(|file| file.as_os_str().as_encoded_bytes());
         let selection = self.invocation.selection.clone().with(Selection::CLUSTER_FILE, file);
         Step { verb: Some(command.verb), ..Step::run(text, selection.render(command)) }

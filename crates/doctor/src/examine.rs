@@ -66,6 +66,8 @@ pub struct Invocation {
     pub selection: advice::Selection,
     /// Whether the cluster has a repository.
     pub has_repository: bool,
+    /// Whether the host's config file is for another etcd, which `recover` would select.
+    pub is_other_etcd: bool,
     /// The endpoints and the data directory in the config file.
     pub configured: Option<(Vec<String>, Option<PathBuf>)>,
     /// The connection variables of etcdctl that are set.
@@ -191,15 +193,16 @@ impl Examination {
                     report => report.unwrap_or_default(),
                 };
                 if report.has_containers() {
+                    // A container that has lost its volume must still be examined.
+                    let has_volume = report.all_etcds().any(|it| it.data_dir.is_some());
                     match &invocation.configured {
                         _ if !endpoints.is_empty() => report.select(
                             &Vec::from_iter(endpoints.iter().map(Endpoint::to_string)),
                             None,
                         ),
-                        Some((endpoints, data_dir)) => report.select(
-                            endpoints,
-                            data_dir.as_deref().filter(|_| report.all_etcds().count() > 1),
-                        ),
+                        Some((endpoints, data_dir)) => {
+                            report.select(endpoints, data_dir.as_deref().filter(|_| has_volume))
+                        }
                         None => {}
                     }
                     report.ignored.retain(|_| report.etcd.is_some());

@@ -112,6 +112,13 @@ impl DoctorArgs {
         }
         let scope = self.choose_scope(context)?;
         let mut backups = Backups::find(&self.repository, self.cluster.as_ref(), &scope);
+        let dir = self.target.as_ref().filter(|it| it.is_dir());
+        let is_other_etcd = dir.is_some_and(|it| {
+            crate::other_etcd::is_other_etcd(it, &self.repository, self.cluster.as_ref())
+        });
+        if is_other_etcd {
+            backups = Ok(None);
+        }
         // What a flag names must exist, or a fix could change another cluster than the one meant.
         if self.cluster.is_some()
             || self.repository.repo.is_some()
@@ -132,6 +139,7 @@ impl DoctorArgs {
             command: repeat_command(),
             selection: self.select(found, &scope),
             has_repository: found.is_some(),
+            is_other_etcd,
             configured: found
                 .and_then(Backups::settings)
                 .map(|it| (it.endpoints.clone(), it.local_data_dir().map(Into::into))),

@@ -51,6 +51,7 @@ mod manuals;
 mod member_data;
 #[cfg(feature = "operator")]
 mod operator;
+mod other_etcd;
 mod output;
 mod permissions;
 mod progress;

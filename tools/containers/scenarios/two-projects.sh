@@ -21,6 +21,8 @@ prints "$(volume_path apisix_data)/data"
 expect 0 lifeboat doctor
 lose_and_recover
 endpoint=$other has_keys x y z
+expect 0 lifeboat doctor
+follow_hint 0 'lifeboat doctor /srv/milvus' # its lower revision is no loss
 
 say 'the chosen etcd is stopped, and only the other runs'
 compose apisix stop
@@ -39,3 +41,14 @@ expect 0 lifeboat doctor
 lose_and_recover
 equal "$(checksums /srv/milvus)" "$before"
 equal "$(inspect milvus-etcd State.StartedAt)" "$started"
+
+say 'the other etcd gets neither the backups nor a command that selects the chosen one'
+compose apisix stop
+rm -r /srv/milvus/volumes/etcd/member
+cp -a "$(volume_path apisix_data)/data/member" /srv/milvus/volumes/etcd/ # its WAL needs a backup
+damage_database /srv/milvus/volumes/etcd
+expect '1|3' lifeboat repair /srv/milvus/volumes/etcd --dry-run
+expect 0 lifeboat repair /srv/milvus/volumes/etcd --dry-run --cluster etcd
+rm -r /srv/milvus/volumes/etcd/member
+expect '1|3' lifeboat doctor /srv/milvus/volumes/etcd
+does_not_print 'recover run'
