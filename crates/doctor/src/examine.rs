@@ -201,7 +201,7 @@ impl Examination {
                             None,
                         ),
                         Some((endpoints, data_dir)) => {
-                            report.select(endpoints, data_dir.as_deref().filter(|_| has_volume))
+                            report.select(endpoints, data_dir.as_deref().filter(|_| has_volume));
                         }
                         None => {}
                     }
