@@ -222,9 +222,6 @@ impl<'a> DiscoveryRequest<'a> {
             return self.hosts.clone();
         }
         let members = known.map_or(&[][..], |known| &known.members);
-        if has_container_engine() && self.are_local_containers(members).await {
-            return vec![THIS_HOST.to_owned()];
-        }
         let host_of = |member: &KnownMember| {
             let mut urls = member.peer_urls.iter().chain(&member.client_urls);
             urls.find_map(|url| remote_host_of_url(url)).unwrap_or(THIS_HOST.to_owned())
@@ -232,6 +229,10 @@ impl<'a> DiscoveryRequest<'a> {
         let mut hosts: Vec<_> = members.iter().map(host_of).collect();
         hosts.sort();
         hosts.dedup();
+        let names_others = hosts.iter().any(|host| host != THIS_HOST);
+        if names_others && has_container_engine() && self.are_local_containers(members).await {
+            return vec![THIS_HOST.to_owned()];
+        }
         // Behind NAT, a host has stored etcd's files, but lacks the address that it advertises.
         let is_own = |it: &Manifest| {
             it.has_files_of(&this_host()) && it.include.iter().any(|files| files.paths.len() > 1)

@@ -66,8 +66,9 @@ impl HostReport {
     /// The etcds that fit the endpoints best.
     pub fn list_serving(&self, endpoints: &[String]) -> Vec<&HostEtcd> {
         let rate = |etcd| endpoints.iter().filter_map(|url| self.match_endpoint(etcd, url)).max();
-        let best = self.all_etcds().filter_map(rate).max();
-        self.all_etcds().filter(|etcd| best.is_some() && rate(etcd) == best).collect()
+        let rated = Vec::from_iter(self.all_etcds().filter_map(|etcd| Some((etcd, rate(etcd)?))));
+        let best = rated.iter().map(|(_, fit)| *fit).max();
+        rated.into_iter().filter(|(_, fit)| Some(*fit) == best).map(|(etcd, _)| etcd).collect()
     }
 
     fn match_endpoint(&self, etcd: &HostEtcd, endpoint: &str) -> Option<Match> {
