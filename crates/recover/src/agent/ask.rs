@@ -50,7 +50,7 @@ impl AgentQuestion {
         let until = Instant::now() + Duration::from_secs(self.wait_seconds);
         loop {
             answer.error = self.ask_once(&mut answer).await.err();
-            if answer.healthy || Instant::now() >= until {
+            if answer.healthy || self.as_root && answer.denied || Instant::now() >= until {
                 return answer;
             }
             tokio::time::sleep(RETRY_WAIT).await;
@@ -79,6 +79,9 @@ impl AgentQuestion {
             in_one_line(error)
         })?;
         answer.alarms = health.alarms.iter().map(ToString::to_string).collect();
+        if self.as_root {
+            answer.denied = connection.lacks_root_role().await;
+        }
         if let Some(revision) = self.hash_at {
             match connection.hash_kv(revision).await {
                 Ok(hash) => answer.hash = Some(hash.hash),
@@ -99,9 +102,6 @@ impl AgentQuestion {
                 answer.probed = Some(connection.remove_probe(key).await.map_err(in_one_line)?);
             }
             None => {}
-        }
-        if self.as_root {
-            answer.denied = connection.lacks_root_role().await;
         }
         if let Some(change) = &self.change {
             change_membership(change, &connection, answer).await?;

@@ -305,7 +305,7 @@ impl RecoveryRun<'_> {
             // A member blocks its writes while it hashes, and this cluster has clients.
             let mut answers = Vec::new();
             for host in self.fleet.hosts_and_peers().filter(|it| replace.is_compared(&it.label)) {
-                answers.extend(self.hash_when_healthy(&[host], Some(revision)).await?);
+                answers.extend(self.hash_when_healthy(&[host], Some(revision), false).await?);
             }
             let hash_kv = answers.iter().find_map(|(_, answer)| answer.hash).unwrap_or_default();
             let mut faults =

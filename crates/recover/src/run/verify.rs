@@ -1,9 +1,6 @@
 //! Compares the new cluster with what was built for it.
 
-use super::{
-    RecoveryRun, RunError, RunEvent, VerifiedCluster,
-    wait::{ELECTED_SECONDS, WAIT_SECONDS},
-};
+use super::{RecoveryRun, RunError, RunEvent, VerifiedCluster, wait::ELECTED_SECONDS};
 use crate::{
     agent::{AgentQuestion, ExpectedHash, WriteProbe, find_cluster_faults},
     build::BuiltData,
@@ -32,16 +29,16 @@ impl RecoveryRun<'_> {
             expected.is_none().then_some("an earlier attempt restored and started it");
         let revision = expected.map(|expected| expected.revision);
         let may_deny = built.lacks_etcd_user(self.plan);
-        if may_deny && self.wait_for_denial(step).await? {
+        let hosts = Vec::from_iter(step.hosts.iter().map(|part| &self.fleet.hosts[part.host]));
+        let mut answers = self.hash_when_healthy(&hosts, revision, may_deny).await?;
+        if may_deny && answers.iter().any(|(_, answer)| answer.denied) {
             verified.not_compared = Some("etcd requires a password, which is in no backup");
             return self.note_done_host(step, &self.fleet.hosts[0].label);
         }
-        let hosts = Vec::from_iter(step.hosts.iter().map(|part| &self.fleet.hosts[part.host]));
-        let mut answers = self.hash_when_healthy(&hosts, revision).await?;
         let mut built = built.clone();
         if self.plan.is_rancher() && answers.iter().all(|(_, answer)| answer.healthy) {
             // The first answers may be from before the last server was promoted.
-            answers = self.hash_when_healthy(&hosts, revision).await?;
+            answers = self.hash_when_healthy(&hosts, revision, false).await?;
             // The distribution chooses the IDs, so the members only have to agree on them.
             built.cluster_id = answers[0].1.cluster_id;
             built.member_ids =
@@ -84,19 +81,6 @@ impl RecoveryRun<'_> {
         answers.iter().try_for_each(|(label, _)| self.note_done_host(step, label))?;
         verified.answers = answers;
         Ok(())
-    }
-
-    /// Waits until the only member responds. Returns true if it requires a password.
-    async fn wait_for_denial(&self, step: &RunStep) -> Result<bool, RunError> {
-        let label = &self.fleet.hosts[step.hosts[0].host].label;
-        let question = AgentQuestion { as_root: true, ..AgentQuestion::waiting(1) };
-        for _ in 0..WAIT_SECONDS {
-            let answer = self.fleet.ask_member(&self.plan.agent, label, question.clone()).await?;
-            if answer.denied || answer.healthy {
-                return Ok(answer.denied);
-            }
-        }
-        Ok(false)
     }
 
     /// Reports that all hosts of a step have started it.

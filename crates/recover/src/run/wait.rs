@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use units::Revision;
 
 /// How long members may take to find each other.
-pub(super) const WAIT_SECONDS: u64 = 180;
+const WAIT_SECONDS: u64 = 180;
 /// For how long a cluster that was healthy is asked again. On slow disks it may lose its leader for some seconds at any time, and
 /// requests fail then.
 pub(super) const ELECTED_SECONDS: u64 = 30;
@@ -22,11 +22,12 @@ pub(super) const WORD_SECONDS: u64 = 10;
 
 impl RecoveryRun<'_> {
     /// Asks each member for its state and its hash at `revision`. Members that are not healthy are asked again for a
-    /// while.
+    /// while. With `may_deny`, a member that requires a password ends the wait.
     pub(super) async fn hash_when_healthy(
         &self,
         asked: &[&ResolvedHost],
         revision: Option<Revision>,
+        may_deny: bool,
     ) -> Result<Vec<(String, AgentAnswer)>, RunError> {
         let pods = asked.iter().any(|host| is_pod(host));
         let patience = Duration::from_secs(if pods { POD_SECONDS.into() } else { WAIT_SECONDS });
@@ -42,6 +43,7 @@ impl RecoveryRun<'_> {
                 let exit = self.ask_for_exit(host, begun);
                 let hash = AgentQuestion {
                     hash_at: revision,
+                    as_root: may_deny,
                     exit,
                     ..AgentQuestion::waiting(WORD_SECONDS)
                 };
@@ -52,6 +54,9 @@ impl RecoveryRun<'_> {
                     Some((_, before)) => *before = answer,
                     None => answers.push((label, answer)),
                 }
+            }
+            if may_deny && answers.iter().any(|(_, answer)| answer.denied) {
+                return Ok(answers);
             }
             self.check_exits(&answers).await?;
             let waits = answers.iter().filter(|(_, answer)| !answer.healthy);
