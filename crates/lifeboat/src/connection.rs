@@ -4,6 +4,7 @@
 //! run when flag and variable are both there; here the flag wins. An empty variable counts as unset.
 
 use std::io::{self, IsTerminal};
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use clap::ValueEnum;
@@ -155,6 +156,10 @@ pub(crate) struct ConnectionArgs {
     /// Accepted for etcdctl compatibility, and ignored
     #[arg(long, global = true, value_name = "BYTES", hide = true)]
     max_recv_bytes: Option<u64>,
+
+    /// Kept so that a command prompts only once.
+    #[arg(skip)]
+    typed_password: OnceLock<Secret>,
 }
 
 /// Leaves the password out.
@@ -445,19 +450,21 @@ impl<'a> ConnectionSettings<'a> {
         let password = self.find("password", self.args.password.as_ref());
         let password = password.map(|setting| setting.value).filter(|value| !value.is_empty());
         let Some(user) = user.filter(|user| !user.is_empty()) else { return Ok(None) };
+        let typed = &self.args.typed_password;
+        let password = password.map(Secret::new).or_else(|| typed.get().cloned());
         let (user, password) = match (password, user.split_once(':')) {
             (Some(password), _) => (user, password),
-            (None, Some((user, password))) => (user.to_owned(), password.to_owned()),
+            (None, Some((user, password))) => (user.to_owned(), Secret::new(password)),
             (None, None) => {
                 let password = ask(&user).map_err(|error| Failure {
                     exit: Exit::Usage,
                     error: format!("no password for user {user:?}: {error}").into(),
                     help: Some("set the LIFEBOAT_PASSWORD environment variable".to_owned()),
                 })?;
-                (user, password)
+                (user, typed.get_or_init(|| Secret::new(password)).clone())
             }
         };
-        Ok(Some(Credentials { user, password: Secret::new(password) }))
+        Ok(Some(Credentials { user, password }))
     }
 }
 
@@ -620,6 +627,15 @@ mod tests {
         let found =
             settings(&["--user=root"], &[], |settings| settings.connect_options(&asked)).unwrap();
         assert_eq!(found.credentials.unwrap().password.reveal(), "typed for root");
+    }
+
+    #[test]
+    fn password_is_prompted_for_only_once() {
+        let found = settings(&["--user=root"], &[], |settings| {
+            settings.connect_options(&|_| Ok("first".to_owned()))?;
+            settings.connect_options(&|_| Ok("second".to_owned()))
+        });
+        assert_eq!(found.unwrap().credentials.unwrap().password.reveal(), "first");
     }
 
     #[test]
