@@ -238,6 +238,33 @@ mod tests {
     }
 
     #[test]
+    fn cluster_that_may_have_its_data_back_is_backed_up_before_a_restore() {
+        use repository::lineage::{BackupSummary, Evidence, KeyCounts, Loss, LossKind};
+        for (good, backs_up_first) in [(100, true), (101, false)] {
+            let mut seen = observe(good, 5, Some(good));
+            let status = &mut seen.backups.as_mut().unwrap().report.clusters[0];
+            let fallen = status.fallen.as_mut().unwrap();
+            let (time, counts) = (fallen.newest_started, KeyCounts { keys: 1, leased_keys: None });
+            let summary = |backup, revision| BackupSummary { backup, time, revision, counts };
+            let loss = Loss {
+                kind: LossKind::Reset,
+                evidence: Evidence::Keys,
+                before: summary(fallen.highest, fallen.highest_revision),
+                after: summary(fallen.newest, fallen.newest_revision),
+                restored: None,
+                history: None,
+            };
+            let reported = ReportedLoss { loss, confirmed_by: fallen.newest, earlier: Vec::new() };
+            fallen.loss = Some(Box::new(reported));
+            let status = &seen.backups.as_ref().unwrap().report.clusters[0];
+            let cure = find_loss(&seen, status, Revision(100)).unwrap().cure;
+            let restore = cure.iter().find(|it| it.restores()).unwrap();
+            assert_eq!(cure[0].text.starts_with("take a backup"), backs_up_first, "{cure:?}");
+            assert_eq!(restore.only_if.is_some(), backs_up_first, "{cure:?}");
+        }
+    }
+
+    #[test]
     fn a_lone_member_is_offered_a_replacement_if_a_backup_lists_others() {
         let mut seen = observe(500, 5, Some(500));
         seen.backups.as_mut().unwrap().report.clusters[0].peer_urls =
