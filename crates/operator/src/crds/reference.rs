@@ -50,7 +50,7 @@ const FOREIGN: [(&str, &str); 3] = [
 
 /// Builds the whole page.
 pub(super) fn build_page() -> String {
-    let mut page = ReferencePage { text: ABOUT.to_owned(), shared: Vec::new() };
+    let mut page = ReferencePage { text: ABOUT.to_owned(), ..ReferencePage::default() };
     for definition in definitions(ValidationRules::Structural) {
         page.add_kind(&definition);
     }
@@ -66,10 +66,22 @@ pub(super) fn build_page() -> String {
     page.text
 }
 
+/// A field whose nested fields are on the page.
+struct ListedField {
+    section: String,
+    path: String,
+    /// The `properties` and `required` of its schema.
+    fields: [Value; 2],
+}
+
+#[derive(Default)]
 struct ReferencePage {
     text: String,
     /// The schemas of shared parts that were found so far.
     shared: Vec<(String, Value)>,
+    /// The title of the current section.
+    section: String,
+    listed: Vec<ListedField>,
 }
 
 impl ReferencePage {
@@ -104,6 +116,7 @@ impl ReferencePage {
     /// Adds a heading and a table of the fields in `schema`.
     fn add_section(&mut self, depth: &str, title: &str, about: &str, schema: &Value) {
         self.put(&format!("\n{depth} {title}\n\n"));
+        self.section = title.to_owned();
         let rule = exactly_one(schema).unwrap_or_default();
         let about = format!("{about} {rule}");
         if !about.trim().is_empty() {
@@ -132,9 +145,26 @@ impl ReferencePage {
             } else if let Some(default) = property.get("default") {
                 write!(kind, ", default `{}`", plain_text(default)).expect("a string takes it");
             }
+            let listed = self.find_listed(property);
+            if let Some(place) = &listed {
+                write!(about, " Same fields as {place}.").expect("a string takes it");
+            }
             self.put(&format!("| `{path}` | {kind} | {} |\n", escape_pipes(&about)));
-            self.add_nested_rows(&path, name, property);
+            if listed.is_none() {
+                self.add_nested_rows(&path, name, property);
+            }
         }
+    }
+
+    /// Where the page already lists the fields inside `property`.
+    fn find_listed(&self, property: &Value) -> Option<String> {
+        let fields = nested_fields(property)?;
+        let ListedField { section, path, .. } =
+            self.listed.iter().find(|listed| listed.fields == fields)?;
+        Some(match *section == self.section {
+            true => format!("`{path}`"),
+            false => format!("`{path}` in {}", section_link(section)),
+        })
     }
 
     /// Adds the fields inside a field, unless they have a section elsewhere.
@@ -145,6 +175,10 @@ impl ReferencePage {
         } else if property["properties"]["storeName"].is_object() && path != "spec" {
             // The template of a schedule has the spec of an EtcdBackup, which is described there.
         } else if !ends {
+            if let Some(fields) = nested_fields(property) {
+                let (section, path) = (self.section.clone(), path.to_owned());
+                self.listed.push(ListedField { section, path, fields });
+            }
             self.add_rows(&format!("{path}."), property);
             self.add_rows(&format!("{path}[]."), &property["items"]);
         }
@@ -153,6 +187,16 @@ impl ReferencePage {
     fn put(&mut self, text: &str) {
         self.text += text;
     }
+}
+
+/// The `properties` and `required` of an object, or of the items of a list.
+fn nested_fields(schema: &Value) -> Option<[Value; 2]> {
+    let object = schema.get("items").unwrap_or(schema);
+    Some([object.get("properties")?.clone(), object["required"].clone()])
+}
+
+fn section_link(title: &str) -> String {
+    format!("[{title}](#{})", title.to_lowercase().replace(' ', "-"))
 }
 
 /// The shared part that a field has as its type. Some plain strings are named `cluster` too.
@@ -165,7 +209,7 @@ fn type_name(name: &str, schema: &Value) -> String {
         return (*kind).to_owned();
     }
     if let Some(SharedPart { title, .. }) = shared_part(name, schema) {
-        return format!("[{title}](#{})", title.to_lowercase().replace(' ', "-"));
+        return section_link(title);
     }
     if let Some(values) = schema["enum"].as_array() {
         let values: Vec<_> =

@@ -202,6 +202,8 @@ fn the_reference_says_what_the_definitions_say() {
         "| `target.statefulSet.dataDir` | string |",
         "| `template.spec` | [EtcdBackup spec](#etcdbackup-spec), **required** |",
         "| `service.scheme` | `http`, `https`, default `http` |",
+        "| `verify` | object | Verification. Same fields as `drill`. |",
+        "Same fields as `source` in [EtcdRestore spec](#etcdrestore-spec).",
         "| `s3.path` | string, **required** | `BUCKET/PATH/FILE`.",
     ] {
         assert!(page.contains(row), "{row}");
