@@ -436,9 +436,40 @@ fn all_documented() -> Vec<(String, String, Vec<DocumentedSetting>)> {
     sections
 }
 
+const SHORT_EXAMPLE: &str = "\
+clusters:
+  - name: prod
+    endpoints: [https://10.0.0.1:2379, https://10.0.0.2:2379, https://10.0.0.3:2379]
+    tls:
+      ca: /etc/kubernetes/pki/etcd/ca.crt
+      cert: /etc/kubernetes/pki/etcd/healthcheck-client.crt
+      key: /etc/kubernetes/pki/etcd/healthcheck-client.key
+    repositories: [disk, bucket]
+    schedule: '0 */2 * * *'
+    history: true
+    verify: '30 4 * * *'
+    include: [/etc/kubernetes/pki, /etc/kubernetes/manifests]
+
+repositories:
+  - name: disk
+    url: /var/lib/lifeboat/backups # elsewhere, the service needs ReadWritePaths=
+    recipients: [YOUR-PUBLIC-KEY]  # create one with age-keygen
+    identities: [/etc/lifeboat/identity.txt]
+    retention: {keep-last: 12, keep-daily: 7}
+  - name: bucket
+    url: s3://etcd-backups/lifeboat
+    options: {region: eu-central-1}
+    credential-files:
+      access-key-id: /etc/lifeboat/s3-access-key-id
+      secret-access-key: /etc/lifeboat/s3-secret-access-key
+    recipients: [YOUR-PUBLIC-KEY]
+    identities: [/etc/lifeboat/identity.txt]
+    retention: {keep-within: 2d, keep-weekly: 8}
+";
+
 const DEFAULT_FILE_DOCS: &str = "\
 Without `--config`, commands use the [default config file](commands.md#default-config-file),
-`/etc/lifeboat/lifeboat.yaml`.
+`/etc/lifeboat/lifeboat.yaml`. The daemon reloads its file on SIGHUP.
 
 A command requires only the files that it uses, so `list` and `restore` work after etcd's
 certificates are lost. `serve` starts with a warning if an included path, an identity or a hook's
@@ -447,10 +478,10 @@ file is missing.
 
 #[test]
 fn the_reference_says_what_the_doc_comments_say() {
+    Settings::parse(SHORT_EXAMPLE).unwrap();
     let path = "../../docs/reference/configuration.md";
     let mut page = format!(
-        "# Configuration file reference\n\nThis file configures `lifeboat serve` and defines cluster and repository names for other commands.\n`lifeboat config example` prints the example below; `lifeboat config check` [tests a file](../backup/scheduling.md#check-the-configuration).\nDurations are written as `30s`, `5m` or `2d`, and sizes as `50GiB`.\n\n{DEFAULT_FILE_DOCS}\nGenerated from the doc comments in `crates/settings/src/lib.rs` by\n`UPDATE_DOCS=1 cargo test -p settings`.\n\n## Example\n\n```yaml\n{}```\n",
-        Settings::example()
+        "# Configuration file reference\n\nThis file configures `lifeboat serve` and defines cluster and repository names for other commands.\n`lifeboat config example` prints a longer, commented example; `lifeboat config check` [tests a file](../backup/scheduling.md#check-the-configuration).\nDurations are written as `30s`, `5m` or `2d`, and sizes as `50GiB`.\n\n{DEFAULT_FILE_DOCS}\nGenerated from the doc comments in `crates/settings/src/lib.rs` by\n`UPDATE_DOCS=1 cargo test -p settings`.\n\n## Example\n\n```yaml\n{SHORT_EXAMPLE}```\n"
     );
     for (name, text, settings) in all_documented() {
         write!(page, "\n## {name}\n\n{text}\n\n").unwrap();
