@@ -33,6 +33,7 @@ mod fair_queue;
 pub mod files;
 mod help;
 mod http;
+mod job;
 pub mod lease;
 pub mod limits;
 pub mod metrics;

@@ -1,4 +1,4 @@
-//! The Secrets of a pod that reads backups, each mounted as a directory.
+//! The volumes of a pod. Each Secret is mounted as a directory.
 
 use crate::{
     api::{BackupStoreSpec, SecretKey},
@@ -7,14 +7,19 @@ use crate::{
 use serde_json::{Value, json};
 use std::path::PathBuf;
 
-/// The volumes of a pod's Secrets, and their mounts.
+/// The volumes of a pod, and their mounts.
 #[derive(Default)]
-pub(crate) struct SecretMounts {
+pub(crate) struct PodMounts {
     pub(crate) volumes: Vec<Value>,
     pub(crate) mounts: Vec<Value>,
 }
 
-impl SecretMounts {
+impl PodMounts {
+    pub(crate) fn mount_tmp(&mut self, name: &str) {
+        self.volumes.push(json!({ "name": name, "emptyDir": {} }));
+        self.mounts.push(json!({ "name": name, "mountPath": "/tmp" }));
+    }
+
     /// Mounts a Secret, and returns its path in the pod.
     pub(crate) fn mount_secret(&mut self, what: &str, secret: &str) -> PathBuf {
         let name = format!("lifeboat-{what}");

@@ -66,6 +66,10 @@ pub(crate) fn own_termination(pod: &Pod) -> Option<&ContainerStateTerminated> {
     own_status(pod)?.state.as_ref()?.terminated.as_ref()
 }
 
+pub(crate) fn termination_message(pod: &Pod) -> Option<String> {
+    own_termination(pod)?.message.clone().filter(|message| !message.is_empty())
+}
+
 /// Whether only sidecars keep the pod running.
 pub(crate) fn is_held_by_sidecar(pod: &Pod) -> bool {
     let ended = |found: &ContainerStatus| {

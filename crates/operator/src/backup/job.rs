@@ -24,12 +24,13 @@ use super::{
 use crate::{
     admission::{DRY_RUN, explain_rejection, find_warning},
     api::{EtcdBackup, EtcdBackupStatus},
-    attempt::{end_with_failure, end_with_success},
+    attempt::{ATTEMPT_TIMEOUT, end_with_failure, end_with_success},
     context::OperatorContext,
     decode,
     failure::{ConditionReason, Failure},
+    job::{build_job, has_ended},
     pod_options,
-    pods::{has_sidecars, has_stopped, is_starting},
+    pods::{has_sidecars, has_stopped, is_starting, termination_message},
 };
 pub use in_pod::{TERMINATION_LOG, run_in_pod};
 use jiff::{SignedDuration, Timestamp};
@@ -42,11 +43,11 @@ use kube::{
 use progress::{JobProgress, job_deleted, judge_job};
 pub use request::BackupRequest;
 pub(crate) use request::RequestWithSecrets;
+use request::build_request;
 pub(super) use request::job_name;
-use request::{build_job, build_request};
+use serde_json::json;
 use std::{collections::BTreeMap, ops::ControlFlow};
 pub(crate) use termination::read_failure;
-use termination::termination_message;
 
 /// The label that says what one of our Jobs is for.
 pub const JOB_LABEL: &str = "lifeboat.dev/job";
@@ -56,6 +57,9 @@ pub(super) const RUNNING: &str = "backup running in a Job";
 
 /// How long a pod may take to start. A node or an image may have to come first.
 pub(crate) const START_TIMEOUT: SignedDuration = SignedDuration::from_mins(10);
+
+/// How long an ended Job is kept, so that its logs can be read.
+const TTL_SECONDS: i32 = 3600;
 
 /// How long a pod may be pending before that is reported.
 const REPORT_DELAY: SignedDuration = SignedDuration::from_secs(10);
@@ -123,7 +127,13 @@ async fn prepare_job(
 ) -> Result<Job, Failure> {
     let request = build_request(context, backup, snapshots).await?;
     request.check_secrets(context, &backup.namespace().unwrap_or_default()).await?;
-    let mut job = build_job(context, backup, &request, name)?;
+    let broken =
+        |error: serde_json::Error| Failure::of_setting("cannot create the Job", &error, "");
+    let argument = serde_json::to_string(&request.backup).map_err(broken)?;
+    let pod = request.pod_spec(context, backup.spec_in_force(), &["backup-job", &argument])?;
+    let deadline = ATTEMPT_TIMEOUT.as_secs();
+    let mut job = build_job(backup, name, &json!(labels()), deadline, pod).map_err(broken)?;
+    job.spec.get_or_insert_default().ttl_seconds_after_finished = Some(TTL_SECONDS);
     let template = &mut job.spec.get_or_insert_default().template;
     pod_options::apply(context, backup, backup.spec_in_force().job.as_ref(), template).await?;
     Ok(job)
@@ -169,7 +179,7 @@ pub(super) async fn check_attempt(
         JobProgress::Failed(failure) => Err(failure),
     };
     // A Job that ends by itself is kept for its logs.
-    if job_result(&job).is_none() && !pod.is_some_and(has_stopped) {
+    if !has_ended(&job) && !pod.is_some_and(has_stopped) {
         delete_job(&jobs, &name).await?;
     }
     match result {
@@ -305,7 +315,7 @@ pub(super) async fn stop_attempt(
     }
     let jobs: Api<Job> = context.api_beside(backup);
     let name = job_name(backup, number);
-    let is_running = |job: &Job| is_owned_by(job, backup) && job_result(job).is_none();
+    let is_running = |job: &Job| is_owned_by(job, backup) && !has_ended(job);
     let Some(job) = jobs.get_opt(&name).await?.filter(is_running) else {
         return Ok(None);
     };
@@ -320,17 +330,6 @@ pub(super) async fn stop_attempt(
     }
 }
 
-/// Whether a Job that has ended was successful.
-pub(crate) fn job_result(job: &Job) -> Option<bool> {
-    let conditions = job.status.as_ref()?.conditions.as_ref()?;
-    let holds = |type_: &str| conditions.iter().any(|c| c.type_ == type_ && c.status == "True");
-    match (holds("Complete"), holds("Failed")) {
-        (true, _) => Some(true),
-        (_, true) => Some(false),
-        _ => None,
-    }
-}
-
 /// Lists the pods of a Job.
 pub(crate) async fn list_pods(
     context: &OperatorContext,
@@ -340,21 +339,4 @@ pub(crate) async fn list_pods(
     let pods: Api<Pod> = context.api_beside(owner);
     let ours = ListParams::default().labels(&format!("job-name={job}"));
     Ok(decode::list_partial(&pods, &ours).await?)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use serde_json::{Value, json};
-
-    #[test]
-    fn a_job_has_ended_when_kubernetes_says_so() {
-        let job = |condition: Value| -> Job {
-            serde_json::from_value(json!({ "status": { "conditions": [condition] } })).unwrap()
-        };
-        assert_eq!(job_result(&Job::default()), None);
-        assert_eq!(job_result(&job(json!({ "type": "Complete", "status": "True" }))), Some(true));
-        assert_eq!(job_result(&job(json!({ "type": "Failed", "status": "True" }))), Some(false));
-        assert_eq!(job_result(&job(json!({ "type": "Failed", "status": "False" }))), None);
-    }
 }

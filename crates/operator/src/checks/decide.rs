@@ -3,10 +3,11 @@
 use super::{CheckKind, RunFailure, job::etcd_source};
 use crate::{
     api::{CheckResult, CheckSpec, CheckStatus, EtcdBackupSchedule, EtcdBackupScheduleStatus},
-    backup::job::{POLL_INTERVAL, START_TIMEOUT, job_result, read_failure},
+    backup::job::{POLL_INTERVAL, START_TIMEOUT, read_failure},
     conditions::{self, ConditionStatus, whole_seconds},
+    job::{JobState, failure_reason, has_ended},
     names::short_hash,
-    pods::{is_held_by_sidecar, own_termination, pending_reason},
+    pods::{is_held_by_sidecar, termination_message},
     schedule::{parse_times, short_name},
 };
 use jiff::{SignedDuration, Timestamp};
@@ -137,35 +138,39 @@ pub(super) fn judge_job(
     now: Timestamp,
 ) -> RunProgress {
     let name = job.name_any();
-    if job_result(job).is_none() && !pods.iter().any(is_held_by_sidecar) {
-        let why = match pods.iter().max_by_key(|pod| pod.creation_timestamp()) {
-            Some(pod) => pending_reason(pod),
-            // Kubernetes deletes the pod of a Job that is about to fail.
-            None if failure_reason(job).is_some() || blocked.is_some() => {
-                blocked.map(str::to_owned)
-            }
-            None => Some(format!("no pod exists; see `kubectl describe job {name}`")),
-        };
-        // After an outage of the operator, the Job may be much younger than its run.
-        let created = job.creation_timestamp().map_or(now, |time| time.0);
-        let grace = if blocked.is_some() { SignedDuration::ZERO } else { REPORT_DELAY };
-        return match why.filter(|_| now.duration_since(created) >= grace) {
-            Some(why) => judge_wait(&name, &why, created, now),
-            None => RunProgress::Running,
-        };
-    }
-    let reported = pods.iter().find_map(|pod| {
-        serde_json::from_str::<CheckResult>(own_termination(pod)?.message.as_ref()?).ok()
-    });
-    RunProgress::Ended(match reported {
-        Some(result) => CheckResult { job: name, ..result },
-        // The pod exits with 0 only if its check has passed.
-        None if job_result(job) == Some(true) => {
-            let text = "the Job succeeded; its pod was deleted before the details were read";
-            CheckResult::new(&name, Ok(text.to_owned()), now)
+    let pod = pods.iter().max_by_key(|pod| (is_held_by_sidecar(pod), pod.creation_timestamp()));
+    let why = match JobState::read(job, pod) {
+        JobState::Running => None,
+        JobState::Pending(why) => Some(why),
+        // Kubernetes deletes the pod of a Job that is about to fail.
+        JobState::NoPod if failure_reason(job).is_some() || blocked.is_some() => {
+            blocked.map(str::to_owned)
         }
-        None => CheckResult::new(&name, Err(explain_missing_result(job, pods, blocked)), now),
-    })
+        JobState::NoPod => Some(format!("no pod exists; see `kubectl describe job {name}`")),
+        ended => {
+            let read =
+                |pod: &Pod| serde_json::from_str::<CheckResult>(&termination_message(pod)?).ok();
+            return RunProgress::Ended(match pods.iter().find_map(read) {
+                Some(result) => CheckResult { job: name, ..result },
+                // The pod exits with 0 only if its check has passed.
+                None if ended == JobState::Complete => {
+                    let text =
+                        "the Job succeeded; its pod was deleted before the details were read";
+                    CheckResult::new(&name, Ok(text.to_owned()), now)
+                }
+                None => {
+                    CheckResult::new(&name, Err(explain_missing_result(job, pods, blocked)), now)
+                }
+            });
+        }
+    };
+    // After an outage of the operator, the Job may be much younger than its run.
+    let created = job.creation_timestamp().map_or(now, |time| time.0);
+    let grace = if blocked.is_some() { SignedDuration::ZERO } else { REPORT_DELAY };
+    match why.filter(|_| now.duration_since(created) >= grace) {
+        Some(why) => judge_wait(&name, &why, created, now),
+        None => RunProgress::Running,
+    }
 }
 
 /// Whether `host` names a pod of the Job: at most 58 characters of `JOB-`, and five random ones.
@@ -199,15 +204,6 @@ fn judge_wait(job: &str, why: &str, started: Timestamp, now: Timestamp) -> RunPr
             RunProgress::Ended(CheckResult::new(job, Err(RunFailure(DrillCause::Other, text)), now))
         }
     }
-}
-
-/// Why Kubernetes has failed a Job, or is about to.
-fn failure_reason(job: &Job) -> Option<&str> {
-    let mut conditions = job.status.as_ref()?.conditions.iter().flatten();
-    let failed = conditions.find(|found| {
-        matches!(&*found.type_, "Failed" | "FailureTarget") && found.status == "True"
-    });
-    failed?.reason.as_deref()
 }
 
 /// Why a run ended without a result from its pod.
@@ -254,6 +250,6 @@ pub(super) fn is_kept(job: &Job, status: Option<&CheckStatus>) -> bool {
     let name = job.name_any();
     status.is_some_and(|status| {
         let is_last = status.last.as_ref().is_some_and(|last| last.job == name);
-        status.active.as_ref() == Some(&name) || (is_last && job_result(job).is_some())
+        status.active.as_ref() == Some(&name) || (is_last && has_ended(job))
     })
 }

@@ -12,9 +12,9 @@ use crate::{
     backup::job::JOB_LABEL,
     context::OperatorContext,
     failure::Failure,
-    mounts::SecretMounts,
+    job::{build_job, build_pod},
+    mounts::PodMounts,
     pod_options,
-    pods::CONTAINER,
     schedule::{SCHEDULE_LABEL, parse_cluster_name, short_name},
     secrets::{self, SecretContent},
     security::PodSecurity,
@@ -25,7 +25,7 @@ use k8s_openapi::api::{
     batch::v1::Job,
     core::v1::{LocalObjectReference, PodSpec},
 };
-use kube::{Api, Resource, ResourceExt};
+use kube::{Api, ResourceExt};
 use repository::drills::DrillCause;
 use serde_json::json;
 
@@ -152,80 +152,47 @@ impl CheckJob<'_> {
             let remedy = format!("set spec.{}.job.image, or the operator's --image", kind.field());
             Failure::settings("no image is configured for Jobs", remedy)
         })?;
-        let mut secrets = SecretMounts::default();
+        let mut files = PodMounts::default();
         let request = CheckRequest {
             kind,
             job: name.to_owned(),
             cluster: parse_cluster_name(schedule)?,
             at: spec.at,
-            store: secrets.mount_store(&store.spec),
+            store: files.mount_store(&store.spec),
             repository: KnownRepository::recorded_in(store),
             keys_kept_elsewhere: Some(schedule.spec.keys_kept_elsewhere),
         };
-        let SecretMounts { mut volumes, mut mounts } = secrets;
-        volumes.push(json!({ "name": "lifeboat-tmp", "emptyDir": {} }));
-        mounts.push(json!({ "name": "lifeboat-tmp", "mountPath": "/tmp" }));
+        let request = serde_json::to_string(&request).map_err(broken)?;
+        files.mount_tmp("lifeboat-tmp");
+        if etcd.is_some() {
+            let mount =
+                json!({ "name": "lifeboat-bin", "mountPath": PROGRAM_DIR, "readOnly": true });
+            files.volumes.push(json!({ "name": "lifeboat-bin", "emptyDir": {} }));
+            files.mounts.push(mount);
+        }
         let security = match etcd {
             Some(_) => PodSecurity::for_drill(options),
             None => PodSecurity::for_backup(options),
         };
-        let mut container = json!({
-            "name": CONTAINER,
-            "image": image,
-            "imagePullPolicy": "IfNotPresent",
-            "args": ["check-job", serde_json::to_string(&request).map_err(broken)?],
-            "resources": options.resources,
-            "securityContext": security.container,
-            "terminationMessagePolicy": "FallbackToLogsOnError",
-        });
-        let mut init_containers = Vec::new();
-        if let Some(etcd) = &etcd {
+        let mut pod = build_pod(options, image, &["check-job", &request], &security, &files);
+        if let Some(etcd) = etcd {
+            let container = &mut pod["containers"][0];
             let mut install = container.clone();
             install["name"] = json!("install");
             install["args"] = json!(["check-job", "--install", PROGRAM_DIR]);
             install["volumeMounts"] = json!([{ "name": "lifeboat-bin", "mountPath": PROGRAM_DIR }]);
-            init_containers.push(install);
-            volumes.push(json!({ "name": "lifeboat-bin", "emptyDir": {} }));
-            mounts.push(
-                json!({ "name": "lifeboat-bin", "mountPath": PROGRAM_DIR, "readOnly": true }),
-            );
             container["image"] = json!(etcd.name);
             container["command"] = json!([format!("{PROGRAM_DIR}/{PROGRAM_FILE}")]);
             container["env"] =
                 json!([{ "name": "SSL_CERT_FILE", "value": format!("{PROGRAM_DIR}/{CA_FILE}") }]);
+            pod["initContainers"] = json!([install]);
+            pod["imagePullSecrets"] = json!(etcd.pull_secrets);
         }
-        container["volumeMounts"] = json!(mounts);
         let labels = json!({
             "app.kubernetes.io/name": "lifeboat",
             JOB_LABEL: kind.field(),
             SCHEDULE_LABEL: short_name(&schedule.name_any()),
         });
-        serde_json::from_value(json!({
-            "metadata": {
-                "name": name,
-                "namespace": schedule.namespace(),
-                "labels": labels,
-                "ownerReferences": Vec::from_iter(schedule.controller_owner_ref(&())),
-            },
-            "spec": {
-                "backoffLimit": 0,
-                "activeDeadlineSeconds": spec.timeout_seconds,
-                "template": { "metadata": { "labels": labels }, "spec": {
-                    "restartPolicy": "Never",
-                    "automountServiceAccountToken": false,
-                    // A Service named etcd would set ETCD_* variables.
-                    "enableServiceLinks": false,
-                    "serviceAccountName": options.service_account_name,
-                    "securityContext": security.pod,
-                    "nodeSelector": options.node_selector,
-                    "tolerations": options.tolerations,
-                    "imagePullSecrets": etcd.and_then(|etcd| etcd.pull_secrets),
-                    "initContainers": init_containers,
-                    "containers": [container],
-                    "volumes": volumes,
-                } },
-            },
-        }))
-        .map_err(broken)
+        build_job(schedule, name, &labels, spec.timeout_seconds, pod).map_err(broken)
     }
 }

@@ -9,15 +9,15 @@ use crate::{
     api::{
         BackupStoreSpec, BumpRevision, EtcdRestore, EtcdRestoreStatus, JobOptions, RestorePhase,
     },
-    mounts::SecretMounts,
-    pods::CONTAINER,
+    job::{build_job, build_pod},
+    mounts::PodMounts,
     security::PodSecurity,
     volume::{DataToBuild, StoreAccess, VolumeRequest, VolumeTarget, split_object_url},
 };
 use k8s_openapi::api::{batch::v1::Job, core::v1::VolumeMount};
-use kube::{Resource, ResourceExt};
+use kube::ResourceExt;
 use restore::{BUMP_AUTO, bump_past, format_members};
-use serde_json::{Value, json};
+use serde_json::json;
 use std::path::PathBuf;
 
 /// The label with the name of the restore's run.
@@ -76,12 +76,18 @@ impl RestoreJobBuilder<'_> {
         let run = self.status.run.clone().unwrap_or_default();
         let volume = self.status.volumes.get(index).ok_or("volume not found")?;
         let mount = self.volume_mount(index);
-        let mut secrets = SecretMounts::default();
+        let mut files = PodMounts::default();
+        if step != VolumeStep::Probe {
+            let claim = json!({ "claimName": volume.claim });
+            files.volumes.push(json!({ "name": mount.name, "persistentVolumeClaim": claim }));
+            files.mounts.push(json!(mount));
+        }
+        files.mount_tmp("lifeboat-tmp");
         let fetches = matches!(step, VolumeStep::Probe | VolumeStep::Build);
         let request = VolumeRequest {
             run: run.clone(),
             target: self.volume_target(index, &mount),
-            store: fetches.then(|| self.store_access(&mut secrets)).transpose()?,
+            store: fetches.then(|| self.store_access(&mut files)).transpose()?,
             contents: fetches.then(|| self.data_to_build()).transpose()?,
             is_before_swap: step == VolumeStep::Undo
                 && self.status.failure.as_ref().is_some_and(|it| it.phase < RestorePhase::Swapping),
@@ -96,66 +102,32 @@ impl RestoreJobBuilder<'_> {
             STEP_LABEL: step.as_str(),
             VOLUME_LABEL: index.to_string(),
         });
-        let mut volumes = vec![json!({ "name": "lifeboat-tmp", "emptyDir": {} })];
-        let mut mounts = vec![json!({ "name": "lifeboat-tmp", "mountPath": "/tmp" })];
-        if step != VolumeStep::Probe {
-            let claim = json!({ "claimName": volume.claim });
-            volumes.insert(0, json!({ "name": mount.name, "persistentVolumeClaim": claim }));
-            mounts.insert(0, json!(mount));
+        let image = options.image.as_deref().unwrap_or(self.image);
+        let args = ["volume", step.as_str(), &request];
+        let mut pod = build_pod(options, image, &args, &self.pod_security(options), &files);
+        if let Some(layout) = self.layout {
+            let etcd = layout.pod;
+            let mut selector = etcd.node_selector.clone().unwrap_or_default();
+            selector.extend(options.node_selector.clone());
+            pod["nodeSelector"] = json!(selector);
+            let tolerations = etcd.tolerations.iter().flatten().chain(&options.tolerations);
+            pod["tolerations"] = json!(Vec::from_iter(tolerations));
+            // Only the affinity to nodes is copied. Affinity to other pods is meant for etcd's pods.
+            if let Some(nodes) = etcd.affinity.as_ref().and_then(|all| all.node_affinity.as_ref()) {
+                pod["affinity"] = json!({ "nodeAffinity": nodes });
+            }
+            pod["imagePullSecrets"] = json!(etcd.image_pull_secrets);
+            pod["priorityClassName"] = json!(etcd.priority_class_name);
         }
-        volumes.extend(secrets.volumes);
-        mounts.extend(secrets.mounts);
-        let security = self.pod_security(options);
-        let container = json!({
-            "name": CONTAINER,
-            "image": options.image.as_deref().unwrap_or(self.image),
-            "imagePullPolicy": "IfNotPresent",
-            "args": ["volume", step.as_str(), request],
-            "volumeMounts": mounts,
-            "resources": options.resources,
-            "securityContext": security.container,
-            "terminationMessagePolicy": "FallbackToLogsOnError",
-        });
-        let mut pod = self.pod_spec(options, container, volumes);
-        pod["securityContext"] = json!(security.pod);
-        let owner = self.restore.controller_owner_ref(&()).ok_or("the EtcdRestore has no UID")?;
-        serde_json::from_value(json!({
-            "metadata": {
-                "name": job_name(self.restore, &run, step, index),
-                "namespace": self.restore.namespace(),
-                "labels": labels,
-                "annotations": { FINGERPRINT_ANNOTATION: job_fingerprint(self.restore, step, self.image) },
-                "ownerReferences": [owner],
-            },
-            "spec": {
-                "backoffLimit": if step == VolumeStep::Probe { 1 } else { 2 },
-                "activeDeadlineSeconds": JOB_SECONDS,
-                "template": { "metadata": { "labels": labels }, "spec": pod },
-            },
-        }))
-        .map_err(|error| error.to_string())
-    }
-
-    fn pod_spec(&self, options: &JobOptions, container: Value, volumes: Vec<Value>) -> Value {
-        let template = self.layout.map(|layout| layout.pod);
-        let mut selector = template.and_then(|pod| pod.node_selector.clone()).unwrap_or_default();
-        selector.extend(options.node_selector.clone());
-        let mut tolerations = template.and_then(|pod| pod.tolerations.clone()).unwrap_or_default();
-        tolerations.extend(options.tolerations.clone());
-        // Only the affinity to nodes is copied. Affinity to other pods is meant for etcd's pods.
-        let affinity = template.and_then(|pod| pod.affinity.as_ref()?.node_affinity.clone());
-        json!({
-            "restartPolicy": "Never",
-            "automountServiceAccountToken": false,
-            "serviceAccountName": options.service_account_name,
-            "containers": [container],
-            "volumes": volumes,
-            "nodeSelector": selector,
-            "tolerations": tolerations,
-            "affinity": affinity.map(|affinity| json!({ "nodeAffinity": affinity })),
-            "imagePullSecrets": template.and_then(|pod| pod.image_pull_secrets.clone()),
-            "priorityClassName": template.and_then(|pod| pod.priority_class_name.clone()),
-        })
+        self.restore.uid().ok_or("the EtcdRestore has no UID")?;
+        let name = job_name(self.restore, &run, step, index);
+        let mut job = build_job(self.restore, &name, &labels, JOB_SECONDS, pod)
+            .map_err(|error| error.to_string())?;
+        let retries = if step == VolumeStep::Probe { 1 } else { 2 };
+        job.spec.get_or_insert_default().backoff_limit = Some(retries);
+        let fingerprint = job_fingerprint(self.restore, step, self.image);
+        job.annotations_mut().insert(FINGERPRINT_ANNOTATION.to_owned(), fingerprint);
+        Ok(job)
     }
 
     /// Runs the pod as etcd's user. If that is unknown, it runs as root, because the data may belong to anybody and the
@@ -191,7 +163,7 @@ impl RestoreJobBuilder<'_> {
         }
     }
 
-    fn store_access(&self, secrets: &mut SecretMounts) -> Result<StoreAccess, String> {
+    fn store_access(&self, secrets: &mut PodMounts) -> Result<StoreAccess, String> {
         let source = self.status.source.clone().unwrap_or_default();
         if let Some(url) = &source.url {
             let (url, _) =
@@ -253,6 +225,7 @@ pub(super) fn initial_cluster(restore: &EtcdRestore, status: &EtcdRestoreStatus)
 mod tests {
     use super::*;
     use crate::restore::samples;
+    use serde_json::Value;
 
     fn written(step: VolumeStep) -> Value {
         let (restore, set) = (samples::building_restore(), samples::stateful_set());
@@ -282,6 +255,8 @@ mod tests {
         assert_eq!(pod["securityContext"]["fsGroup"], 1001);
         assert_eq!(pod["containers"][0]["securityContext"]["runAsUser"], 1001);
         assert_eq!(pod["automountServiceAccountToken"], false);
+        assert_eq!(pod["enableServiceLinks"], false);
+        assert_eq!(job["spec"]["backoffLimit"], 2);
         let request: VolumeRequest =
             serde_json::from_str(pod["containers"][0]["args"][2].as_str().unwrap()).unwrap();
         let contents = request.contents.unwrap();

@@ -14,10 +14,12 @@ use super::{
 use crate::{
     admission::find_warning,
     api::{BackupPhase, EtcdBackup, EtcdRestore, EtcdRestoreStatus, RestorePhase, StorePoint},
+    backup::job::is_owned_by,
     context::OperatorContext,
     decode,
     failure::{ConditionReason, Failure},
-    pods::{self, pending_reason},
+    job::JobState,
+    pods::{self, termination_message},
     secrets::{self, SecretContent},
     volume::{VolumeReport, split_object_url},
 };
@@ -327,12 +329,7 @@ async fn observe_jobs(
 /// end by itself.
 fn read_job_progress(job: &Job, pods: &[Pod]) -> (JobProgress, bool) {
     let status = job.status.clone().unwrap_or_default();
-    let mut own: Vec<&Pod> = pods
-        .iter()
-        .filter(|pod| {
-            pod.owner_references().iter().any(|owner| Some(&owner.uid) == job.uid().as_ref())
-        })
-        .collect();
+    let mut own: Vec<&Pod> = pods.iter().filter(|pod| is_owned_by(*pod, job)).collect();
     own.sort_by_key(|pod| pod.creation_timestamp());
     let words = own.iter().rev().find_map(|pod| termination_message(pod));
     let failed = |condition: Option<String>| {
@@ -346,20 +343,20 @@ fn read_job_progress(job: &Job, pods: &[Pod]) -> (JobProgress, bool) {
     if job.metadata.deletion_timestamp.is_some() {
         return (JobProgress::Terminating, false);
     }
-    if status.succeeded.unwrap_or(0) > 0 {
-        return (succeeded(), false);
-    }
-    let conditions = status.conditions.iter().flatten();
-    let given_up = conditions.into_iter().find(|c| c.type_ == "Failed" && c.status == "True");
-    if let Some(condition) = given_up {
-        return (failed(condition.message.clone()), false);
-    }
     let newest = own.last().copied();
-    if let Some(end) =
-        newest.filter(|pod| pods::is_held_by_sidecar(pod)).and_then(pods::own_termination)
-    {
-        return (if end.exit_code == 0 { succeeded() } else { failed(None) }, true);
-    }
+    let waits_for = match JobState::read(job, newest) {
+        _ if status.succeeded.unwrap_or(0) > 0 => return (succeeded(), false),
+        JobState::Complete => return (succeeded(), false),
+        JobState::Failed(message) => return (failed(message), false),
+        JobState::HeldBySidecar(0) => return (succeeded(), true),
+        JobState::HeldBySidecar(_) => return (failed(None), true),
+        JobState::Running => None,
+        JobState::Pending(why) => Some(why),
+        JobState::NoPod => Some(format!(
+            "no pod has been created yet; if this persists, see `kubectl describe job {}`",
+            job.name_any()
+        )),
+    };
     let is_lasting = |words: &str| {
         serde_json::from_str::<VolumeReport>(words).is_ok_and(|answer| answer.is_lasting)
     };
@@ -369,18 +366,8 @@ fn read_job_progress(job: &Job, pods: &[Pod]) -> (JobProgress, bool) {
         return (failed(None), true);
     }
     let since = newest.map_or_else(|| job.creation_timestamp(), |pod| pod.creation_timestamp());
-    let runs = JobProgress::Running {
-        waits_for: match newest {
-            Some(pod) => pending_reason(pod),
-            None => Some(format!(
-                "no pod has been created yet; if this persists, see `kubectl describe job {}`",
-                job.name_any()
-            )),
-        },
-        since: since.map(|Time(since)| since),
-        begun: own.iter().any(|pod| pods::has_begun(pod)),
-    };
-    (runs, false)
+    let begun = own.iter().any(|pod| pods::has_begun(pod));
+    (JobProgress::Running { waits_for, since: since.map(|Time(since)| since), begun }, false)
 }
 
 /// The failure in a termination message.
@@ -391,10 +378,6 @@ fn read_error(words: &str) -> String {
         (Some(error), None) => error,
         (None, _) => words.lines().last().unwrap_or_default().to_owned(),
     }
-}
-
-fn termination_message(pod: &Pod) -> Option<String> {
-    pods::own_termination(pod)?.message.clone().filter(|message| !message.is_empty())
 }
 
 #[cfg(test)]

@@ -1,16 +1,14 @@
 //! Judges the Job of an attempt by its status and its pod. No function does I/O.
 
-use super::{job_result, read_failure};
+use super::read_failure;
 use crate::{
     attempt::ATTEMPT_TIMEOUT,
     failure::{ConditionReason, Failure},
-    pods::{is_held_by_sidecar, own_termination, pending_reason},
+    job::{JobState, failure_reason},
+    pods::own_termination,
 };
 use jiff::Timestamp;
-use k8s_openapi::api::{
-    batch::v1::{Job, JobCondition},
-    core::v1::Pod,
-};
+use k8s_openapi::api::{batch::v1::Job, core::v1::Pod};
 use kube::ResourceExt;
 
 /// How far a Job is.
@@ -24,9 +22,9 @@ pub(super) enum JobProgress {
 }
 
 pub(super) fn judge_job(job: &Job, pod: Option<&Pod>, now: Timestamp) -> JobProgress {
-    let name = job.name_any();
+    let (name, state) = (job.name_any(), JobState::read(job, pod));
     let exit_code = pod.and_then(own_termination).map(|end| end.exit_code);
-    if job_result(job) == Some(true) || exit_code == Some(0) {
+    if state == JobState::Complete || exit_code == Some(0) {
         return JobProgress::Succeeded;
     }
     if job.metadata.deletion_timestamp.is_some() {
@@ -34,9 +32,9 @@ pub(super) fn judge_job(job: &Job, pod: Option<&Pod>, now: Timestamp) -> JobProg
     }
     let created = job.creation_timestamp().map_or(now, |time| time.0);
     // Kubernetes' own deadline does not run while the Job is suspended or its controller is down.
-    let failed = find_failure(job);
+    let failed = failure_reason(job);
     let is_late = match failed {
-        Some(failed) => failed.reason.as_deref() == Some("DeadlineExceeded"),
+        Some(reason) => reason == "DeadlineExceeded",
         None => now.duration_since(created) >= ATTEMPT_TIMEOUT,
     };
     if is_late {
@@ -45,33 +43,34 @@ pub(super) fn judge_job(job: &Job, pod: Option<&Pod>, now: Timestamp) -> JobProg
         return JobProgress::Failed(Failure::new(ConditionReason::Job, message, remedy));
     }
     let is_suspended = job.spec.as_ref().is_some_and(|spec| spec.suspend == Some(true));
-    if failed.is_some() || !is_suspended && pod.is_some_and(is_held_by_sidecar) {
+    if failed.is_some() || !is_suspended && matches!(state, JobState::HeldBySidecar(_)) {
         return JobProgress::Failed(explain_failure(&name, pod));
     }
     let not_started = ConditionReason::JobNotStarted;
-    let cause = match pod.map(pending_reason) {
+    let cause = match state {
         // Its pod may have run before, so it may have stored something.
         _ if is_suspended => Failure::new(
             ConditionReason::Job,
             "the Job is suspended",
             "resume it, or check the queue controller that suspended it",
         ),
-        None => Failure::new(
+        JobState::NoPod => Failure::new(
             not_started,
             "no pod was created",
             format!(
                 "check quotas, admission policies and spec.job; see `kubectl describe job {name}`"
             ),
         ),
-        Some(Some(why)) => Failure::new(
+        JobState::Pending(why) => Failure::new(
             not_started,
             why,
             "check that the pod can be scheduled and its image pulled (spec.job.image and imagePullSecrets)",
         ),
-        Some(None) => return JobProgress::Running,
+        _ => return JobProgress::Running,
     };
     // The wait starts again when the Job is suspended or resumed.
-    let changed = conditions(job).find(|found| found.type_ == "Suspended");
+    let mut conditions = job.status.iter().flat_map(|status| status.conditions.iter().flatten());
+    let changed = conditions.find(|found| found.type_ == "Suspended");
     let changed = changed.and_then(|found| found.last_transition_time.as_ref());
     JobProgress::Waiting(cause, changed.map_or(created, |time| time.0))
 }
@@ -79,16 +78,6 @@ pub(super) fn judge_job(job: &Job, pod: Option<&Pod>, now: Timestamp) -> JobProg
 pub(super) fn job_deleted(name: &str) -> Failure {
     let message = format!("Job {name} was deleted before its result was read");
     Failure::new(ConditionReason::Job, message, "to cancel a backup, delete the EtcdBackup")
-}
-
-fn conditions(job: &Job) -> impl Iterator<Item = &JobCondition> {
-    job.status.iter().flat_map(|status| status.conditions.iter().flatten())
-}
-
-/// `Failed` follows `FailureTarget` only when the pod has stopped, which a lost node never reports.
-fn find_failure(job: &Job) -> Option<&JobCondition> {
-    conditions(job)
-        .find(|found| matches!(&*found.type_, "Failed" | "FailureTarget") && found.status == "True")
 }
 
 fn explain_failure(job: &str, pod: Option<&Pod>) -> Failure {

@@ -1,11 +1,10 @@
-//! The Job of an attempt, and the request that its pod gets.
+//! The pod of an attempt, and the request that it gets.
 
 use crate::{
     api::{
         BackupStore, ClusterAccess, ClusterTls, EtcdBackup, EtcdBackupSpec, HashMismatch,
         JobOptions,
     },
-    attempt::ATTEMPT_TIMEOUT,
     backup::{
         cluster_name, manifest_tool,
         volume_snapshot::{MountedSnapshot, SnapshotMounts},
@@ -13,21 +12,18 @@ use crate::{
     cluster::{self, MemberChoice},
     context::OperatorContext,
     failure::Failure,
-    pods::CONTAINER,
+    job::build_pod,
+    mounts::PodMounts,
     schedule::RetentionRules,
     secrets::{self, SecretContent},
     security::PodSecurity,
     store::KnownRepository,
     volume::StoreAccess,
 };
-use k8s_openapi::api::batch::v1::Job;
-use kube::{Resource, ResourceExt};
+use kube::ResourceExt;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
-
-/// How long an ended Job is kept, so that its logs can be read.
-const TTL_SECONDS: i64 = 3600;
 
 /// What a pod is to back up, and where to. It holds no secrets: those are mounted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -99,37 +95,6 @@ pub(super) async fn build_request(
 /// Where a Secret is mounted in the pod.
 fn secret_mount_path(what: &str) -> PathBuf {
     Path::new("/etc/lifeboat").join(what)
-}
-
-/// Builds the Job of an attempt.
-pub(super) fn build_job(
-    context: &OperatorContext,
-    backup: &EtcdBackup,
-    request: &RequestWithSecrets,
-    name: &str,
-) -> Result<Job, Failure> {
-    let broken =
-        |error: serde_json::Error| Failure::of_setting("cannot create the Job", &error, "");
-    let args = ["backup-job", &serde_json::to_string(&request.backup).map_err(broken)?];
-    let mut pod = request.pod_spec(context, backup.spec_in_force(), &args)?;
-    pod["restartPolicy"] = json!("Never");
-    let labels = super::labels();
-    let owner = backup.controller_owner_ref(&());
-    serde_json::from_value(json!({
-        "metadata": {
-            "name": name,
-            "namespace": backup.namespace(),
-            "labels": labels,
-            "ownerReferences": owner.into_iter().collect::<Vec<_>>(),
-        },
-        "spec": {
-            "backoffLimit": 0,
-            "activeDeadlineSeconds": ATTEMPT_TIMEOUT.as_secs(),
-            "ttlSecondsAfterFinished": TTL_SECONDS,
-            "template": { "metadata": { "labels": labels }, "spec": pod },
-        },
-    }))
-    .map_err(broken)
 }
 
 /// A request and the Secrets to mount for it.
@@ -218,41 +183,20 @@ impl RequestWithSecrets {
                     "set spec.job.image, or the operator's --image or LIFEBOAT_IMAGE",
                 )
             })?;
-        let volumes = self
-            .secrets
-            .iter()
-            .map(|(what, secret)| json!({ "name": what, "secret": { "secretName": secret } }));
-        let mounts = self.secrets.iter().map(|(what, _)| {
+        let mut files = PodMounts::default();
+        for (what, secret) in &self.secrets {
             let path = secret_mount_path(what);
-            json!({ "name": what, "mountPath": path, "readOnly": true })
-        });
-        let mut more_volumes = vec![json!({ "name": "tmp", "emptyDir": {} })];
-        let mut more_mounts = vec![json!({ "name": "tmp", "mountPath": "/tmp" })];
+            files.volumes.push(json!({ "name": what, "secret": { "secretName": secret } }));
+            files.mounts.push(json!({ "name": what, "mountPath": path, "readOnly": true }));
+        }
+        files.mount_tmp("tmp");
         let mut security = PodSecurity::for_backup(options);
         if let Some(snapshots) = &self.snapshots {
-            more_volumes.extend_from_slice(&snapshots.volumes);
-            more_mounts.extend_from_slice(&snapshots.mounts);
+            files.volumes.extend_from_slice(&snapshots.volumes);
+            files.mounts.extend_from_slice(&snapshots.mounts);
             security = snapshots.security.clone();
         }
-        let container = json!({
-            "name": CONTAINER,
-            "image": image,
-            "imagePullPolicy": "IfNotPresent",
-            "args": args,
-            "volumeMounts": mounts.chain(more_mounts).collect::<Vec<Value>>(),
-            "resources": options.resources,
-            "securityContext": security.container,
-            "terminationMessagePolicy": "FallbackToLogsOnError",
-        });
-        Ok(json!({
-            "automountServiceAccountToken": false,
-            "serviceAccountName": options.service_account_name,
-            "securityContext": security.pod,
-            "nodeSelector": options.node_selector,
-            "tolerations": options.tolerations,
-            "containers": [container],
-            "volumes": volumes.chain(more_volumes).collect::<Vec<Value>>(),
-        }))
+        Ok(build_pod(options, image, args, &security, &files))
     }
 }
 

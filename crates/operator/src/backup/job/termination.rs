@@ -6,11 +6,6 @@ use crate::{
 };
 use k8s_openapi::api::core::v1::Pod;
 
-/// The termination message of our container, if it has ended.
-pub(super) fn termination_message(pod: &Pod) -> Option<String> {
-    own_termination(pod)?.message.clone()
-}
-
 /// Why a pod failed, if it has: what it says itself, or else what Kubernetes says.
 pub(crate) fn read_failure(pod: &Pod) -> Option<Failure> {
     let ended = own_termination(pod)?;
