@@ -6,10 +6,10 @@
 //! * A mapped file can be taken away under its reader: if it shrinks, or if its disk fails, the next
 //!   touch of a lost page is a SIGBUS, which by default kills the process without a word. The first
 //!   [`Mapped`] installs a handler that writes one line to stderr and exits with code 1. Work that
-//!   must survive such a failure reads a copy: [`Mapped::copy_to`].
+//!   must survive such a failure runs in a child process.
 
 use std::fs::File;
-use std::io::{self, Seek};
+use std::io;
 use std::num::NonZeroU64;
 use std::ops::Deref;
 use std::sync::Once;
@@ -45,14 +45,6 @@ impl Mapped {
         // not change. If the file shrinks all the same, touching what is gone ends the process.
         let map = unsafe { memmap2::Mmap::map(&file)? };
         Ok(Mapped { map: Some(map), file })
-    }
-
-    /// Copies the file to the empty file `copy`, and maps that. A disk failure is then an error.
-    pub fn copy_to(&self, mut copy: &File) -> io::Result<Mapped> {
-        let mut file = &self.file;
-        file.rewind()?;
-        io::copy(&mut file, &mut copy)?;
-        Self::open(copy)
     }
 
     /// Whether the whole file is in the page cache, so that reading it in any order is fast.

@@ -1,4 +1,4 @@
-use crate::{member::StoppedMember, point::PointError};
+use crate::{isolated::ReaderError, member::StoppedMember, point::PointError};
 use advice::{Advice, Explain, FailureKind, advise};
 use bolt::BuildError;
 use etcd_apply::ApplyError;
@@ -34,9 +34,12 @@ pub enum OfflineError {
     /// A file could not be read.
     #[error("cannot read {}", path.display())]
     Io { path: PathBuf, source: io::Error },
-    /// The files of a volume snapshot could not be copied.
-    #[error("cannot copy the volume snapshot at {} to {}", path.display(), dir.display())]
-    Copy { path: PathBuf, dir: PathBuf, source: io::Error },
+    /// The process that reads a volume snapshot ended without a result.
+    #[error("cannot read the volume snapshot at {}", path.display())]
+    Volume { path: PathBuf, source: io::Error },
+    /// That process reported one of the other errors.
+    #[error(transparent)]
+    Reader(#[from] ReaderError),
     /// The database is of no use, and nothing can take its place.
     #[error("{} is damaged, and no available source can rebuild its data exactly:\n  {}", path.display(), tried.join("\n  "))]
     NoState { path: PathBuf, tried: Vec<String> },
@@ -106,6 +109,7 @@ impl OfflineError {
         match self {
             Self::NoState { .. } | Self::Database { .. } | Self::Wal { .. } => true,
             Self::Unsound(source) => !matches!(source, SnapshotError::Io { .. }),
+            Self::Reader(error) => error.is_damage,
             _ => false,
         }
     }
@@ -116,7 +120,7 @@ impl Explain for OfflineError {
         match self {
             Self::PartFile(error) => error.kind(),
             Self::InUse { .. } | Self::InsideDataDir { .. } => FailureKind::Refused,
-            Self::Copy { .. } => FailureKind::Cluster,
+            Self::Volume { .. } => FailureKind::Cluster,
             Self::Interrupted => FailureKind::Interrupted,
             _ if self.is_damage() => FailureKind::Damaged,
             _ => FailureKind::Failed,
@@ -132,6 +136,7 @@ impl Explain for OfflineError {
                 advise!("specify etcd's data directory: the parent of `member`")
             }
             Self::Kine(error) => error.advice(),
+            Self::Reader(error) => advise!("{}").about(&error.advice),
             Self::InsideDataDir { .. } => advise!("write the snapshot to another directory"),
             Self::InUse { .. } => {
                 advise!(
@@ -143,7 +148,7 @@ impl Explain for OfflineError {
                 advise!("run as the user that owns the data directory, or with sudo")
             }
             Self::Io { .. } => advise!("check the path and its disk"),
-            Self::Copy { .. } => advise!(
+            Self::Volume { .. } => advise!(
                 "check the kernel log; an LVM snapshot that runs out of space needs a larger size"
             ),
             Self::Database { source: ReadError::Bolt(source), .. } => source.advice(),

@@ -44,29 +44,12 @@ pub(crate) struct MemberFiles {
 
 impl MemberFiles {
     pub(crate) fn open_stopped(member: &StoppedMember) -> Result<Self, OfflineError> {
-        let mut files = Self::open(member)?;
+        let files = Self::open(member)?;
         if files.is_running {
             return Err(OfflineError::InUse { path: files.database_path });
         }
-        if let Some(dir) = &member.copy_dir {
-            files.copy_to(dir).map_err(|source| match source.kind() {
-                io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
-                    OfflineError::Write { path: dir.clone(), source }
-                }
-                _ => OfflineError::Copy { path: member.data_dir.clone(), dir: dir.clone(), source },
-            })?;
-        }
         files.prefetch(member)?;
         Ok(files)
-    }
-
-    fn copy_to(&mut self, dir: &Path) -> io::Result<()> {
-        let received = self.received.iter_mut().map(|(_, mapped)| mapped);
-        let segments = self.segments.iter_mut().map(|(_, mapped)| mapped);
-        for mapped in self.database.iter_mut().chain(received).chain(segments) {
-            *mapped = mapped.copy_to(&tempfile::tempfile_in(dir)?)?;
-        }
-        Ok(())
     }
 
     pub(crate) fn prefetch(&self, member: &StoppedMember) -> Result<(), OfflineError> {

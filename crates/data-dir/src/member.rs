@@ -31,12 +31,13 @@ pub struct StoppedMember {
     pub prefer_wal: bool,
     /// The keys for values that Kubernetes encrypts at rest. By default, `backups` is searched.
     pub keyring: Option<Keyring>,
-    /// If set, the files are first copied to this directory, because their volume may fail.
-    pub copy_dir: Option<PathBuf>,
+    /// Whether a child process saves the files, because their volume may fail. It uses only
+    /// `data_dir`, `wal_dir` and `log`, and needs a program that handles [`crate::READER_NAME`].
+    pub is_isolated: bool,
 }
 
 /// How much of a stopped member's log is taken.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub enum UseLog {
     /// All of it. etcd writes the commit down late, so clients may have been told that later entries are done.
     #[default]

@@ -4,11 +4,12 @@ use crate::clock::TimeBounds;
 use etcd_apply::{Applied, RaftLog, SalvageReport};
 use etcd_raftfiles::wal::{End, SegmentName};
 use kube_encryption::ObjectReport;
+use serde::{Deserialize, Serialize};
 use std::{fmt, path::PathBuf};
 use units::Revision;
 
-/// How a member's state was found.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+/// How a member's state was found. Its serialised form has what an isolated read can report.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StateReport {
     /// The revision of the state.
     pub revision: Revision,
@@ -33,17 +34,20 @@ pub struct StateReport {
     /// Keys of the v2 API that the member has and the result does not.
     pub dropped_v2_keys: Vec<String>,
     /// The earlier point that was asked for.
+    #[serde(skip)]
     pub point: Option<ReachedPoint>,
     /// Why that point may not be the one that was meant.
     pub point_warnings: Vec<String>,
     /// The verdict on each key, if pages were salvaged.
+    #[serde(skip)]
     pub salvage: Option<SalvageReport>,
     /// Which Kubernetes objects decode, if a salvage was allowed.
+    #[serde(skip)]
     pub objects: Option<Box<ObjectReport>>,
 }
 
 /// What a log is applied to.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum BaseOrigin {
     /// The member's database.
     #[default]
@@ -63,7 +67,7 @@ pub enum BaseOrigin {
 }
 
 /// How far a database was held against the log.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DatabaseCheck {
     /// Not at all, or not up to its end.
     #[default]
@@ -75,7 +79,7 @@ pub enum DatabaseCheck {
 }
 
 /// A difference between a database and its WAL that is not damage.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::Display)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::Display, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the fields are named for what they hold")]
 pub enum Disagreement {
     /// `--force-new-cluster` dropped WAL entries that the database had applied. The database is used.
@@ -114,7 +118,7 @@ pub enum Disagreement {
 ///
 /// Of several members of a cluster, the one whose last entry has the greatest term, and among these the greatest index, has
 /// every acknowledged write, if a majority of them is compared: that is how raft elects a leader.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Replayed {
     /// Entries that were applied.
     pub entries: usize,
@@ -129,16 +133,24 @@ pub struct Replayed {
 }
 
 /// The place at which a log breaks off.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TornTail {
     /// The last segment.
+    #[serde(with = "SegmentFields")]
     pub segment: SegmentName,
     /// The first byte after the last whole record.
     pub offset: u64,
 }
 
+#[derive(Serialize, Deserialize)]
+#[serde(remote = "SegmentName")]
+struct SegmentFields {
+    seq: u64,
+    first_index: u64,
+}
+
 /// The end of a log that is lost, or cannot be reached across a hole.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogLoss {
     /// So many entries are known to be missing. There may be more.
     pub entries: u64,

@@ -3,6 +3,7 @@
 use crate::{
     error::OfflineError,
     files::MemberFiles,
+    isolated::write_state_in_child,
     member::StoppedMember,
     report::StateReport,
     search::{Search, Sources},
@@ -75,11 +76,10 @@ pub fn save_offline_to_file(
     on_finding: &mut dyn FnMut(Finding),
     interrupted: &dyn Fn() -> bool,
 ) -> Result<SavedOffline, OfflineError> {
-    let sources = Sources::new(member, MemberFiles::open_stopped(member)?)?;
-    let search = Search::new(member, &sources)?;
-    let mut state = search.find_state(on_finding)?;
-    state.report.dropped_v2_keys = list_v2_keys(member, search.log.as_ref());
-    write_database(member, &state.applied, &mut &*file, path, interrupted)?;
+    let report = match member.is_isolated {
+        true => write_state_in_child(member, path, file, interrupted)?,
+        false => write_state(member, path, file, on_finding, interrupted)?,
+    };
     let built = Snapshot::of_file(path, file).map_err(OfflineError::Unsound)?;
     let digests = built.digests_with_trailer().map_err(OfflineError::Unsound)?;
     (&mut &*file)
@@ -90,7 +90,23 @@ pub fn save_offline_to_file(
             snapshot.with_digests(digests).verify(DigestRule::Required, on_finding)
         })
         .map_err(OfflineError::Unsound)?;
-    Ok(SavedOffline { snapshot, report: state.report })
+    Ok(SavedOffline { snapshot, report })
+}
+
+/// Writes the member's database to `file`. Only this step of a save reads the member's files.
+pub(crate) fn write_state(
+    member: &StoppedMember,
+    path: &Path,
+    mut file: &File,
+    on_finding: &mut dyn FnMut(Finding),
+    interrupted: &dyn Fn() -> bool,
+) -> Result<StateReport, OfflineError> {
+    let sources = Sources::new(member, MemberFiles::open_stopped(member)?)?;
+    let search = Search::new(member, &sources)?;
+    let mut state = search.find_state(on_finding)?;
+    state.report.dropped_v2_keys = list_v2_keys(member, search.log.as_ref());
+    write_database(member, &state.applied, &mut file, path, interrupted)?;
+    Ok(state.report)
 }
 
 /// Writes a state to the file that errors call `path`, stands at its end then, and says how long it is.

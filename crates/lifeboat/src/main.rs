@@ -72,10 +72,16 @@ mod undone;
 mod volume;
 
 use context::InvokedAs;
-use std::{path::Path, process::ExitCode};
+use std::{
+    path::Path,
+    process::{ExitCode, Termination},
+};
 
 fn main() -> ExitCode {
     let program = std::env::args_os().next().unwrap_or_default();
+    if program == data_dir::READER_NAME {
+        return data_dir::run_reader().report();
+    }
     let invoked_as = InvokedAs::from_program(Path::new(&program));
     let code = cli::Cli::parse_or_exit(invoked_as).run(invoked_as);
     userfile::command::end_user_commands();

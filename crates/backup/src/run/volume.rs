@@ -34,7 +34,7 @@ use std::{
         },
     },
     panic::{AssertUnwindSafe, resume_unwind},
-    path::{Path, PathBuf},
+    path::PathBuf,
     pin::pin,
     time::Duration,
 };
@@ -47,9 +47,6 @@ const POLL: Duration = Duration::from_millis(200);
 
 const UNCONFIRMED: &str = "the cluster failed or changed its leader during the backup, so the \
     volume snapshot's last writes are omitted: they may never have been committed";
-
-const NOT_COPIED: &str = "reading the volume snapshot in place, so this process ends if the \
-    snapshot fails; to avoid that, give the spool three times the size of the database and the WAL";
 
 /// How long the cluster may take to commit the last entry of the snapshot's WAL.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(20);
@@ -201,12 +198,7 @@ impl Volume {
                 return Err(VolumeError::Missing { path }.into());
             }
             let cut = Cut { before: before.clone(), taken_at: None, is_file_copy: false };
-            // A mapped file that fails would end the process before the snapshot is released.
-            let copy_dir = self.can_copy_to(&options.spool_dir).then(|| options.spool_dir.clone());
-            if copy_dir.is_none() {
-                watcher.tell(Event::VolumeWarning(NOT_COPIED));
-            }
-            let member = StoppedMember { copy_dir, ..self.member.clone() };
+            let member = StoppedMember { is_isolated: true, ..self.member.clone() };
             let (prepared, replayed) =
                 read_mounted_snapshot(&member, cut, options, watcher, stopped.clone()).await?;
             let is_unconfirmed =
@@ -276,14 +268,6 @@ impl Volume {
         let has_files = |dir: &PathBuf| dir.read_dir().is_ok_and(|mut it| it.next().is_some());
         let database = Some(self.member.database()).filter(|file| file.exists());
         database.or_else(|| Some(self.member.log_dir()).filter(has_files))
-    }
-
-    /// Whether `dir` has space for a copy of the files, the resulting snapshot, and a reserve.
-    fn can_copy_to(&self, dir: &Path) -> bool {
-        let segments = self.member.log_dir().read_dir().into_iter().flatten().flatten();
-        let files = segments.map(|entry| entry.path()).chain([self.member.database()]);
-        let bytes: u64 = files.filter_map(|file| Some(file.metadata().ok()?.len())).sum();
-        durable::free_space_at(dir).is_ok_and(|free| free / 3 >= bytes)
     }
 
     /// The lock is an abstract socket, because the daemon and a manual backup may share no

@@ -77,11 +77,3 @@ fn a_mapped_file_that_shrinks_ends_the_process_with_a_reason() {
     assert!(stderr.starts_with("error: a mapped file could not be read: it shrank"), "{stderr}");
     assert_eq!(fs::metadata(&path).unwrap().len(), 0, "the child got as far as to shrink it");
 }
-
-#[test]
-fn a_copy_survives_the_loss_of_its_file() {
-    let file = file_of(&[1; 200_000]);
-    let copy = Mapped::open(&file).unwrap().copy_to(&file_of(&[])).unwrap();
-    file.set_len(0).unwrap();
-    assert!(*copy == [1; 200_000]);
-}

@@ -258,21 +258,21 @@ fn a_snapshot_that_cannot_be_read_fails_the_backup_and_is_released() {
     let cluster = start_etcd(Etcd::V3_6, 1);
     let settings = Settings::new(&yaml(&cluster, "5m"));
     // On a full tmpfs, reading a hole of a mapped file raises SIGBUS, as a failed device does.
-    // The start of the process's own memory gives an I/O error.
-    for (damage, code, error) in [
-        ("true", 3, "snap/member"),
-        ("ln -sf /proc/self/mem snap/db", 1, "an LVM snapshot that runs out of space"),
+    // With free space, it reads as zeros.
+    for (size, code, error) in [
+        ("4k", 1, ["cannot read the volume snapshot", "an LVM snapshot that runs out of space"]),
+        ("8m", 3, ["snap/member", "is damaged"]),
     ] {
         let create = format!(
-            "mkdir snap; mount -t tmpfs -o size=4k none snap; echo >snap/full
+            "mkdir snap; mount -t tmpfs -o size={size} none snap; echo >snap/full
             mkdir -p snap/member/snap snap/member/wal; cd snap/member
-            truncate -s 1M snap/db wal/0000000000000000-0000000000000000.wal; {damage}"
+            truncate -s 1M snap/db wal/0000000000000000-0000000000000000.wal"
         );
         set_commands(&settings, &create, "[ ! -e snap ] || { umount snap && rmdir snap; }");
         let backup = command(&settings, "backup");
         let mut unshare = Command::new("unshare");
         unshare.args(["--map-root-user", "--mount"]).arg(backup.get_program());
-        Run::of(unshare.args(backup.get_args())).code_is(code).stderr_has(&[error]);
+        Run::of(unshare.args(backup.get_args())).code_is(code).stderr_has(&error);
         assert!(!settings.path("snap").exists());
     }
 }
@@ -286,7 +286,7 @@ fn a_spool_without_space_for_a_copy_is_enough_for_a_backup() {
     let mount = r#"mkdir -p "$0" && mount -t tmpfs -o size=32m none "$0" && exec "$@""#;
     unshare.args(["--map-root-user", "--mount", "sh", "-c", mount]).arg(settings.path("spool"));
     unshare.arg(backup.get_program()).args(backup.get_args());
-    Run::of(&mut unshare).ok().stderr_has(&["warning: reading the volume snapshot in place"]);
+    Run::of(&mut unshare).ok();
 }
 
 #[test]
@@ -401,7 +401,7 @@ fn the_documented_drop_in_lets_the_service_mount_a_snapshot() {
 repositories: [{{name: disk, url: /var/lib/lifeboat/backups}}]",
         minutes_ago(60)
     );
-    host.write("/etc/lifeboat/lifeboat.yaml", config);
+    host.write("/etc/lifeboat/lifeboat.yaml", &config);
     let unit = include_str!("../../../../deploy/systemd/lifeboat.service");
     host.write("/etc/systemd/system/lifeboat.service", unit);
     let restart_until = |words: &str| {
@@ -423,4 +423,13 @@ repositories: [{{name: disk, url: /var/lib/lifeboat/backups}}]",
     assert!(!host.journal("lifeboat").contains("cannot release"));
     let devices = host.ssh("systemctl show -p DevicePolicy,DeviceAllow lifeboat").stdout;
     assert_eq!(devices, "DevicePolicy=auto\n");
+
+    // The daemon survives a snapshot that fails while it is read.
+    let failing = "mount -t tmpfs -o size=4k none /mnt && echo >/mnt/full && mkdir -p /mnt/member/snap \
+        /mnt/member/wal && truncate -s 1M /mnt/member/snap/db \
+        /mnt/member/wal/0000000000000000-0000000000000000.wal";
+    host.write("/etc/lifeboat/lifeboat.yaml", config.replace(&create, failing));
+    host.ssh("systemctl stop lifeboat && rm -r /var/lib/lifeboat/backups");
+    restart_until("cannot read the volume snapshot");
+    host.ssh("systemctl is-active lifeboat && [ $(systemctl show -P NRestarts lifeboat) = 0 ]");
 }
