@@ -67,7 +67,10 @@ impl StatusArgs {
             let sources = select_sources(&self.repository)?;
             let has_several = sources.len() > 1;
             let mut report = read_status(sources, &options).await;
+            let config = find_settings_file(self.repository.config.as_deref());
+            let outdated = config.and_then(|file| status::find_outdated_daemon(&file));
             for status in &mut report.clusters {
+                status.attention.extend(outdated.clone());
                 let own = Selection::default()
                     .with("repo", has_several.then_some(&status.repository))
                     .with("cluster", status.cluster.as_ref().map(ClusterName::as_str))

@@ -1,6 +1,6 @@
 //! Compares the repository with this host: its private keys, its files and its disks.
 //!
-//! This, `recovery`, `runs` and `sheet` are the only parts of the judgement that read local files.
+//! This, `daemon`, `recovery`, `runs` and `sheet` are the only parts of the judgement that read local files.
 
 use crate::{
     ClusterFacts, Evidence, Expectations, Finding, FindingKind, backups, files, keys, sheet,

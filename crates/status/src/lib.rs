@@ -15,10 +15,11 @@
 //! metrics, alerts, hooks and conditions without further code.
 //!
 //! **Invariant:** it writes nothing, decrypts nothing and does not contact etcd.
-//! **Invariant:** except for `host`, `runs` and `sheet`, the judgement is a pure function of the facts, the
+//! **Invariant:** except for `daemon`, `host`, `recovery`, `runs` and `sheet`, the judgement is a pure function of the facts, the
 //! expectations and the time.
 
 mod backups;
+mod daemon;
 mod drills;
 mod evidence;
 mod expectations;
@@ -37,6 +38,7 @@ mod sheet;
 #[cfg(test)]
 mod tests;
 
+pub use daemon::{VERSION_THREAD, find_outdated_daemon};
 pub use drills::{DrillFacts, format_recovery_time};
 pub use evidence::{ClusterFacts, Evidence, FactsReader, LiveCapture, read_facts};
 pub use expectations::{Expectations, ExpectedHistory};

@@ -245,6 +245,8 @@ pub enum FindingKind {
     RecoveryUnfinished,
     /// A recovery without a cluster file could not handle this host.
     HostUnsupported,
+    /// The daemon on this host still runs an earlier release.
+    DaemonOutdated,
 }
 
 impl FindingKind {
