@@ -16,6 +16,8 @@
 
 pub mod capture;
 mod failure;
+#[cfg(target_env = "gnu")]
+mod heap;
 pub mod http;
 pub mod limits;
 pub mod rewrite;

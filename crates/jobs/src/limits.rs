@@ -1,4 +1,4 @@
-//! Keeps a long-running process within its limits on threads and open files.
+//! Keeps a long-running process within its limits on threads, open files and memory.
 //!
 //! The shipped systemd unit allows 256 threads. Their number does not grow with cores or clusters:
 //!
@@ -38,11 +38,17 @@ pub fn prepare_runtime() -> io::Result<Runtime> {
     if raised != inherited && setrlimit(Resource::Nofile, raised).is_ok() {
         INHERITED_FILE_LIMIT.get_or_init(|| inherited);
     }
-    Builder::new_multi_thread()
+    #[cfg(target_env = "gnu")]
+    crate::heap::limit_arenas();
+    let runtime = Builder::new_multi_thread()
+        .thread_name(status::VERSION_THREAD)
         .worker_threads(count_cores().min(WORKER_THREADS_MAX))
         .max_blocking_threads(BLOCKING_THREADS_MAX)
         .enable_all()
-        .build()
+        .build()?;
+    #[cfg(target_env = "gnu")]
+    runtime.spawn(crate::heap::trim_periodically());
+    Ok(runtime)
 }
 
 pub(crate) fn count_cores() -> usize {
