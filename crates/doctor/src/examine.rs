@@ -195,15 +195,19 @@ impl Examination {
                 if report.has_containers() {
                     // A container that has lost its volume must still be examined.
                     let has_volume = report.all_etcds().any(|it| it.data_dir.is_some());
+                    let is_named =
+                        |url: &String| url.parse().is_ok_and(|it| endpoints.contains(&it));
                     match &invocation.configured {
+                        Some((urls, data_dir))
+                            if endpoints.is_empty() || urls.iter().any(is_named) =>
+                        {
+                            report.select(urls, data_dir.as_deref().filter(|_| has_volume));
+                        }
                         _ if !endpoints.is_empty() => report.select(
                             &Vec::from_iter(endpoints.iter().map(Endpoint::to_string)),
                             None,
                         ),
-                        Some((endpoints, data_dir)) => {
-                            report.select(endpoints, data_dir.as_deref().filter(|_| has_volume));
-                        }
-                        None => {}
+                        _ => {}
                     }
                     report.ignored.retain(|_| report.etcd.is_some());
                 }

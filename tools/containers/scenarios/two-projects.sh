@@ -52,3 +52,14 @@ expect 0 lifeboat repair /srv/milvus/volumes/etcd --dry-run --cluster etcd
 rm -r /srv/milvus/volumes/etcd/member
 expect '1|3' lifeboat doctor /srv/milvus/volumes/etcd
 does_not_print 'recover run'
+
+say 'the other etcd has taken the port, and is damaged'
+systemctl stop lifeboat
+echo "    ports: ['2379:2379']" >>/srv/milvus/compose.yaml
+compose apisix down
+compose milvus up --detach
+put_keys x
+compose milvus stop
+damage_database /srv/milvus/volumes/etcd
+expect '1|3|4' lifeboat doctor --cluster etcd
+does_not_print 'repair /srv/milvus'

@@ -6,6 +6,7 @@ use crate::{
     commands::findings::print_finding,
     context::block_on,
     encryption_at_rest::EncryptionArgs,
+    other_etcd::is_other_etcd,
     report::Failure,
 };
 use backup::{
@@ -131,7 +132,8 @@ impl BaseRepositoryArgs {
             self.cluster.as_ref(),
             &self.identities,
             spool,
-        );
+        )
+        .filter(|_| !is_other_etcd(&member.data_dir, &self.repository, self.cluster.as_ref()));
         bases.add_to(StoppedMember { backups, ..member }, &self.identities, spool)
     }
 }

@@ -94,14 +94,7 @@ impl RepairArgs {
             return output::print_result(&self.render_undo(context, &undone));
         }
         let spool = self.aside_dir.clone().unwrap_or_else(std::env::temp_dir);
-        let flags = &self.repository;
-        let is_other = crate::other_etcd::is_other_etcd(
-            &self.data_dir,
-            &flags.repository,
-            flags.cluster.as_ref(),
-        );
-        let mut member = flags.add_to(member, &self.state.bases, &spool)?;
-        member.backups.take_if(|_| is_other);
+        let member = self.repository.add_to(member, &self.state.bases, &spool)?;
         let interrupt = Interrupt::watch()?;
         let (on_finding, on_plan, interrupted) =
             (&mut print_first_findings(), &mut report_plan, &|| interrupt.is_requested());

@@ -169,7 +169,7 @@ impl<'a> DiscoveryRequest<'a> {
 
         let siblings = Vec::from_iter(hosts.iter_mut().flat_map(PreparedHost::split_siblings));
         hosts.extend(siblings);
-        let risks = hosts.iter().flat_map(PreparedHost::list_risks).collect();
+        let risks = hosts.iter().flat_map(|host| host.list_risks(self)).collect();
         let stopped = hosts.iter().flat_map(|it| &it.report.etcd).filter(|it| !it.running);
         let stopped = stopped.map(|it| it.config.name().to_owned()).collect();
         let (mut spec, mut findings) = self.describe(&hosts, known);

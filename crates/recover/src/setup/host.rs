@@ -135,9 +135,7 @@ impl PreparedHost {
 
     /// Selects the etcd that the host's config file describes.
     fn select_etcd(&mut self, request: &DiscoveryRequest<'_>) {
-        let local = request.config.filter(|_| is_this_machine(&self.report.host));
-        if let Some(cluster) = local.and_then(|it| request.find_in(it)).or(self.connection.as_ref())
-        {
+        if let Some(cluster) = self.find_local_config(request).or(self.connection.as_ref()) {
             self.report.select(&cluster.endpoints, cluster.local_data_dir());
         }
         self.read_etcd();
@@ -155,9 +153,15 @@ impl PreparedHost {
         self.report.split_siblings().into_iter().map(split).collect()
     }
 
-    pub(super) fn list_risks(&self) -> Vec<String> {
+    /// The cluster in the request's config file, which `init` has not written to this host yet.
+    fn find_local_config<'a>(&self, request: &DiscoveryRequest<'a>) -> Option<&'a ClusterSettings> {
+        request.find_in(request.config.filter(|_| is_this_machine(&self.report.host))?)
+    }
+
+    pub(super) fn list_risks(&self, request: &DiscoveryRequest<'_>) -> Vec<String> {
         let etcd = self.report.etcd.iter().filter(|_| self.setup.platform.is_none());
-        etcd.flat_map(|etcd| super::check::list_risks(etcd, self.connection.as_ref())).collect()
+        let config = self.find_local_config(request).or(self.connection.as_ref());
+        etcd.flat_map(|etcd| super::check::list_risks(etcd, config)).collect()
     }
 
     async fn plan_files(
