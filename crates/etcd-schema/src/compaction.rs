@@ -185,12 +185,12 @@ impl KeyState {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::slices::KEYS_MAX;
+    use crate::slices::{Fingerprint, KEYS_MAX};
     use hashbrown::HashTable;
 
     #[test]
     fn a_full_table_takes_less_than_a_quarter_of_the_memory_that_is_promised() {
-        let table = HashTable::<(&[u8], KeyState)>::with_capacity(KEYS_MAX);
+        let table = HashTable::<(Fingerprint, KeyState)>::with_capacity(KEYS_MAX);
         assert!(table.allocation_size() < 16 << 20, "{}", table.allocation_size());
     }
 

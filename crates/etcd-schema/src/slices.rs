@@ -5,39 +5,47 @@
 //! and the records are read once per slice. A slice starts as all that is left, and is halved
 //! whenever the table is full; what falls out is the business of a later pass. The table is made once
 //! and never grows, as two of them would be there while it does.
+//!
+//! The table holds fingerprints instead of references to the keys. Comparing with an earlier key would
+//! read its page again, which costs a disk access if the database does not fit in the page cache.
 
 use crate::ReadError;
 use hashbrown::{DefaultHashBuilder, HashTable};
-use std::hash::BuildHasher;
+use std::hash::{BuildHasher, RandomState};
 
 /// Most keys in the table: seven eighths of 2^19 slots. With a slot of 24 bytes, which is a key's
-/// place and eight bytes of state, and one byte for the table's own use, these are 12.5 MiB.
+/// fingerprint and eight bytes of state, and one byte for the table's own use, these are 12.5 MiB.
 pub(crate) const KEYS_MAX: usize = 7 << 16;
 
-pub(crate) struct Slice<'a, T> {
-    table: HashTable<(&'a [u8], T)>,
+/// Two hashes of a key with independent random seeds: a fast one that selects its slice and slot, and
+/// SipHash, for which colliding keys cannot be constructed.
+pub(crate) type Fingerprint = [u64; 2];
+
+pub(crate) struct Slice<T> {
+    table: HashTable<(Fingerprint, T)>,
     hasher: DefaultHashBuilder,
+    strong_hasher: RandomState,
     first: u32,
     last: u32,
     keys_max: usize,
 }
 
 /// Runs `pass` over all records once per slice, and `done` on the keys the slice ended with.
-pub(crate) fn for_each_slice<'a, T>(
-    mut pass: impl FnMut(&mut Slice<'a, T>) -> Result<(), ReadError>,
+pub(crate) fn for_each_slice<T>(
+    mut pass: impl FnMut(&mut Slice<T>) -> Result<(), ReadError>,
     mut done: impl FnMut(&T),
 ) -> Result<(), ReadError> {
     for_each_slice_of(KEYS_MAX, &mut pass, &mut done)
 }
 
-fn for_each_slice_of<'a, T>(
+fn for_each_slice_of<T>(
     keys_max: usize,
-    pass: &mut impl FnMut(&mut Slice<'a, T>) -> Result<(), ReadError>,
+    pass: &mut impl FnMut(&mut Slice<T>) -> Result<(), ReadError>,
     done: &mut impl FnMut(&T),
 ) -> Result<(), ReadError> {
-    let hasher = DefaultHashBuilder::default();
+    let (hasher, strong_hasher) = Default::default();
     let table = HashTable::with_capacity(keys_max);
-    let mut slice = Slice { table, hasher, first: 0, last: u32::MAX, keys_max };
+    let mut slice = Slice { table, hasher, strong_hasher, first: 0, last: u32::MAX, keys_max };
     loop {
         pass(&mut slice)?;
         slice.table.iter().for_each(|(_, state)| done(state));
@@ -47,40 +55,33 @@ fn for_each_slice_of<'a, T>(
     }
 }
 
-impl<'a, T> Slice<'a, T> {
+impl<T> Slice<T> {
     /// The state of `key`, if it is in this slice and was put in.
     #[inline]
     pub(crate) fn get(&mut self, key: &[u8]) -> Option<&mut T> {
-        let hash = self.hasher.hash_one(key);
-        self.table.find_mut(hash, |(k, _)| *k == key).map(|(_, state)| state)
+        let key = self.fingerprint(key)?;
+        self.table.find_mut(key[0], |(k, _)| *k == key).map(|(_, state)| state)
     }
 
     /// The state of `key`, put in as `new()` if it is not there. `None` if another pass has the key.
     #[inline]
-    pub(crate) fn get_or_insert(
-        &mut self,
-        key: &'a [u8],
-        new: impl FnOnce() -> T,
-    ) -> Option<&mut T> {
-        let hash = self.hasher.hash_one(key);
-        if !self.holds(hash) {
-            return None;
-        }
+    pub(crate) fn get_or_insert(&mut self, key: &[u8], new: impl FnOnce() -> T) -> Option<&mut T> {
+        let key @ [hash, _] = self.fingerprint(key)?;
         while self.is_full() {
             self.halve();
             if !self.holds(hash) {
                 return None;
             }
         }
-        let hasher = &self.hasher;
-        let entry = self.table.entry(hash, |(k, _)| *k == key, |(k, _)| hasher.hash_one(*k));
+        let entry = self.table.entry(hash, |(k, _)| *k == key, |(k, _)| k[0]);
         Some(&mut entry.or_insert_with(|| (key, new())).into_mut().1)
     }
 
     /// Forgets `key`.
     pub(crate) fn remove(&mut self, key: &[u8]) {
-        let hash = self.hasher.hash_one(key);
-        if let Ok(entry) = self.table.find_entry(hash, |(k, _)| *k == key) {
+        if let Some(key) = self.fingerprint(key)
+            && let Ok(entry) = self.table.find_entry(key[0], |(k, _)| *k == key)
+        {
             entry.remove();
         }
     }
@@ -94,14 +95,21 @@ impl<'a, T> Slice<'a, T> {
         len >= self.keys_max || none_left && len >= self.keys_max / 2
     }
 
+    /// Returns `None` if another pass has the key.
+    #[inline]
+    fn fingerprint(&self, key: &[u8]) -> Option<Fingerprint> {
+        let hash = self.hasher.hash_one(key);
+        self.holds(hash).then(|| [hash, self.strong_hasher.hash_one(key)])
+    }
+
     fn holds(&self, hash: u64) -> bool {
         (self.first..=self.last).contains(&position(hash))
     }
 
     fn halve(&mut self) {
         self.last = self.first + (self.last - self.first) / 2;
-        let (first, last, hasher) = (self.first, self.last, &self.hasher);
-        self.table.retain(|(key, _)| (first..=last).contains(&position(hasher.hash_one(*key))));
+        let (first, last) = (self.first, self.last);
+        self.table.retain(|(key, _)| (first..=last).contains(&position(key[0])));
     }
 }
 
@@ -142,7 +150,7 @@ mod tests {
     fn the_table_never_grows_however_keys_come_and_go() {
         const KEYS: usize = 448;
         let keys: Vec<String> = (0..20 * KEYS).map(|i| format!("key-{i}")).collect();
-        let size = HashTable::<(&[u8], ())>::with_capacity(KEYS).allocation_size();
+        let size = HashTable::<(Fingerprint, ())>::with_capacity(KEYS).allocation_size();
         let result: Result<(), ReadError> = for_each_slice_of(
             KEYS,
             &mut |slice| {
