@@ -8,13 +8,13 @@ mod server;
 mod stored;
 
 use crate::{
-    ApiServerOptions, DrillError, etcd::ScratchEtcd, process::Process, recorder::Recorder,
-    scratch::Scratch,
+    ApiServerOptions, DrillError, data::Expected, etcd::ScratchEtcd, process::Process,
+    recorder::Recorder, scratch::Scratch,
 };
 use client::{Client, Listed};
 use repository::drills::DrillCause;
 use server::{ALL_APIS, KMS_V1, Launch};
-use source::{KeyView, RepositoryPoint};
+use source::RepositoryPoint;
 use std::{future::pending, time::Duration};
 use stored::{Lookup, Stored, StoredResource};
 use tokio::time::{Instant, sleep};
@@ -36,10 +36,10 @@ pub(crate) async fn run(
     scratch: &Scratch,
     (etcd, revision): (&ScratchEtcd, Revision),
     point: &RepositoryPoint,
-    keys: &KeyView,
+    expected: &Expected,
     recorder: &Recorder,
 ) -> Result<(), DrillError> {
-    let stored = recorder.step("decode_objects", Stored::read(options, point, keys, recorder));
+    let stored = recorder.step("decode_objects", Stored::read(options, point, expected, recorder));
     let stored = stored.await?;
     let binary = crate::find_etcd::locate(&options.binary);
     let launch = Launch { binary: &binary, scratch, stored: &stored };

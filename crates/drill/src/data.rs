@@ -5,15 +5,16 @@ use crate::{
     etcd::{DATA_DIR, MEMBER, PEER_URL},
     recorder::Recorder,
 };
-use etcd_schema::{AUTH_ENABLED, AlarmType, bucket};
+use etcd_schema::{AUTH_ENABLED, AlarmType, ReadError, Record, bucket, count_live_keys, records};
 use restore::{Destination, RestoreError, Room, TargetVersion};
-use snapshot::Snapshot;
-use source::{CheckedPoint, KeyView, LoadedPoint, RepositoryPoint, RestoreRequest};
+use snapshot::{Snapshot, SnapshotError, Verified};
+use source::{CheckedPoint, LoadedPoint, RepositoryPoint, RestoreRequest};
 use std::{
     fs::File,
     io::{self, Seek},
     os::unix::fs::FileExt,
     path::Path,
+    sync::Arc,
 };
 use units::{Revision, humanize_bytes};
 
@@ -34,12 +35,19 @@ pub(crate) fn check_space(
     Room::require(scratch.parent().unwrap_or(scratch), needed).map(drop)
 }
 
-/// Checks the point as a restore does, and indexes a copy of its snapshot. etcd is later compared
+/// What the restored etcd must serve. It has no index, because sorting the keys reads the file in
+/// random order, which is very slow unless it fits in the page cache.
+pub(crate) struct Expected {
+    pub(crate) snapshot: Arc<Snapshot<Verified>>,
+    pub(crate) keys: u64,
+}
+
+/// Checks the point as a restore does, and verifies a copy of its snapshot. etcd is later compared
 /// with that copy, because the restore turns the original into its database.
 pub(crate) fn verify(
     loaded: LoadedPoint,
     point: &RepositoryPoint,
-) -> Result<(CheckedPoint, KeyView), DrillError> {
+) -> Result<(CheckedPoint, Expected), DrillError> {
     let (rule, checked) = (loaded.rule, loaded.check(|_| {})?);
     let snapshot = &checked.snapshot;
     let (mut original, scratch) = (snapshot.try_clone_file()?, &point.access.spool_dir);
@@ -48,16 +56,28 @@ pub(crate) fn verify(
         io::copy(&mut original, &mut copy).map(|_| copy)
     });
     let copy = copy.map_err(|error| DrillError::io("copy the snapshot in", scratch, &error))?;
-    let keys = KeyView::open(Snapshot::of_file(snapshot.path(), &copy)?, rule, &mut drop)?;
-    point.compare_snapshot(keys.snapshot())?;
-    point.compare_replayed_keys(keys.snapshot())?;
-    Ok((checked, keys))
+    let copy = Snapshot::of_file(snapshot.path(), &copy)?.walk_for(rule, &mut drop)?;
+    let snapshot = Arc::new(copy.prove(rule, &mut drop)?);
+    point.compare_snapshot(&snapshot)?;
+    point.compare_replayed_keys(&snapshot)?;
+    let path = snapshot.path().to_owned();
+    let keys = count_keys(&snapshot).map_err(|source| SnapshotError::Read { path, source })?;
+    Ok((checked, Expected { snapshot, keys }))
+}
+
+/// Omits the marker of an earlier revision bump, which has no key.
+fn count_keys(snapshot: &Snapshot<Verified>) -> Result<u64, ReadError> {
+    let stored = snapshot.db().bucket(bucket::KEY)?;
+    let is_marker = |record: &Record<'_>| record.user_key().is_ok_and(<[u8]>::is_empty);
+    count_live_keys(|| {
+        stored.iter().flat_map(records).filter(|it| !it.as_ref().is_ok_and(is_marker))
+    })
 }
 
 /// Warns of what a real restore of this data has to take into account.
-pub(crate) fn record_warnings(keys: &KeyView, recorder: &Recorder) {
-    let (survey, bytes) = (keys.snapshot().survey(), keys.snapshot().database_bytes());
-    if keys.is_empty() {
+pub(crate) fn record_warnings(expected: &Expected, recorder: &Recorder) {
+    let (survey, bytes) = (expected.snapshot.survey(), expected.snapshot.database_bytes());
+    if expected.keys == 0 {
         recorder.warn("the point has no keys");
     }
     for (alarm, name) in [(AlarmType::NoSpace, "NOSPACE"), (AlarmType::Corrupt, "CORRUPT")] {

@@ -2,15 +2,14 @@
 
 use crate::{
     DrillError,
-    data::DEFAULT_QUOTA_BYTES,
+    data::{DEFAULT_QUOTA_BYTES, Expected},
     process::{POLL_INTERVAL, Process},
     run_blocking,
     scratch::Scratch,
 };
-use etcd_live::{ConnectOptions, Connection, Connector, KeyRange, WatchBatch};
+use etcd_live::{ConnectOptions, Connection, Connector, WatchBatch};
 use etcd_schema::{HashKvError, Record, RecordRevision, RevisionKey, bucket, hash_kv, records};
 use repository::drills::DrillCause;
-use source::KeyView;
 use std::{path::Path, time::Duration};
 use units::Revision;
 
@@ -93,28 +92,21 @@ impl ScratchEtcd {
     /// expected hash also covers the changes since then: the test write, and expired leases.
     pub(crate) async fn compare(
         &mut self,
-        keys: &KeyView,
+        Expected { snapshot, keys }: &Expected,
         first: Revision,
         written: Revision,
     ) -> Result<((), String), DrillError> {
         let connection = &self.connection;
         let querying = async {
-            let mut pages = connection.read_range(KeyRange::prefix(b"")).keys_only().at(first);
-            let mut count = 0;
-            while let Some(page) = pages.next().await? {
-                count += page.len();
-            }
+            let count = connection.count_keys(first).await?;
             let added = read_added_records(connection, first, written).await?;
             Ok((count, added, connection.hash_kv(written).await?.hash))
         };
         let (count, added, hash) = self.process.supervise(self.limit, querying).await?;
-        if count != keys.len() {
-            return Err(mismatch(format!(
-                "etcd has {count} keys, but the backup has {}",
-                keys.len()
-            )));
+        if count != *keys {
+            return Err(mismatch(format!("etcd has {count} keys, but the backup has {keys}")));
         }
-        let snapshot = keys.snapshot().clone();
+        let snapshot = snapshot.clone();
         let expected = run_blocking(move || {
             let stored = snapshot.db().bucket(bucket::KEY).map_err(etcd_schema::ReadError::from)?;
             let added = || added.iter().map(|(key, value)| Ok(Record::parse(key, value)?));

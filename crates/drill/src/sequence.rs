@@ -47,29 +47,29 @@ impl Drill {
             let loaded = recorder.step("fetch", fetching).await?;
             let replayed = loaded.in_repository().expect("it is of a repository").clone();
             let verifying = run_blocking(move || {
-                let (checked, keys) = data::verify(loaded, &replayed)?;
+                let (checked, expected) = data::verify(loaded, &replayed)?;
                 let encrypted = checked.find_encrypted_values()?;
                 // History can have a later token than its base, and earlier releases record none.
                 let mut manifest = replayed.chosen.backup.manifest.clone();
                 if manifest.etcd.token_revision.is_some() || manifest.etcd.profile.is_none() {
-                    manifest.etcd.token_revision = BootstrapKeys::find_revision(keys.snapshot());
+                    manifest.etcd.token_revision = BootstrapKeys::find_revision(&expected.snapshot);
                     // The base's own files may have the earlier token, so the listing decides.
                     manifest.include = None;
                 }
                 let detail = "all pages and records are intact".to_owned();
-                Ok(((checked, keys, (encrypted, manifest), replayed.etcd_version), detail))
+                Ok(((checked, expected, (encrypted, manifest), replayed.etcd_version), detail))
             });
             recorder.step("verify", verifying).await
         };
-        let (checked, keys, (encrypted, manifest), version) = match loading.await {
+        let (checked, expected, (encrypted, manifest), version) = match loading.await {
             Ok(loaded) => loaded,
             Err(error) => {
                 damage::record_damage(&error, &point, recorder).await;
                 return Err(error);
             }
         };
-        recorder.update(|report| report.point.as_mut().map(|it| it.keys = Some(keys.len() as u64)));
-        data::record_warnings(&keys, recorder);
+        recorder.update(|report| report.point.as_mut().map(|it| it.keys = Some(expected.keys)));
+        data::record_warnings(&expected, recorder);
         included::check_files(&point, recorder).await?;
         self.check_needs(&encrypted, &manifest, &point, recorder).await?;
 
@@ -77,13 +77,13 @@ impl Drill {
         let binary = match binary {
             Some(binary) => binary,
             None => {
-                let wanted = version.as_deref().or(restore::release_of(keys.snapshot()));
+                let wanted = version.as_deref().or(restore::release_of(&expected.snapshot));
                 self.choose_etcd(wanted, scratch, recorder).await?
             }
         };
 
         let target = TargetVersion::nearest(&binary.version).unwrap_or(TargetVersion::NEWEST);
-        let has_auth = keys.snapshot().survey().auth_enabled;
+        let has_auth = expected.snapshot.survey().auth_enabled;
         let (shared, owner) = (Arc::clone(&point), Arc::downgrade(scratch));
         let restoring = run_blocking(move || {
             let is_stopped = || owner.strong_count() == 0;
@@ -98,19 +98,19 @@ impl Drill {
         let first = recorder.step("restore", restoring).await?;
 
         let starting = async {
-            let bytes = keys.snapshot().database_bytes();
+            let bytes = expected.snapshot.database_bytes();
             let etcd = ScratchEtcd::start(&binary.path, scratch, bytes).await?;
             Ok((etcd, "serving on a private Unix socket".to_owned()))
         };
         let mut etcd = recorder.step("start_etcd", starting).await?;
         let written = recorder.step("write_read", etcd.write_and_read()).await?;
-        recorder.step("compare", etcd.compare(&keys, first, written)).await?;
+        recorder.step("compare", etcd.compare(&expected, first, written)).await?;
         if let Some(options) = &self.api_server {
-            api_server::run(options, scratch, (&etcd, first), &point, &keys, recorder).await?;
+            api_server::run(options, scratch, (&etcd, first), &point, &expected, recorder).await?;
         }
         recorder.record_recovery_time();
         // Releasing gigabytes of memory and temporary files takes a while.
-        run_blocking(move || drop((etcd, keys))).await;
+        run_blocking(move || drop((etcd, expected))).await;
         match not_latest {
             Some(error) => recorder.fail("check_latest", error).await,
             None => Ok(()),

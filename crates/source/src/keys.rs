@@ -64,6 +64,12 @@ impl KeyView {
         Ok(Self { snapshot: Arc::new(snapshot.prove(rule, on_finding)?), revision, index })
     }
 
+    /// Indexes the latest revision of a snapshot that is already verified.
+    pub fn of_verified(snapshot: Arc<Snapshot<Verified>>) -> Self {
+        let revision = snapshot.survey().revision();
+        Self { index: Arc::new(build_index(&snapshot, revision, MIN_BATCH)), snapshot, revision }
+    }
+
     /// Reopens a snapshot with the result of `encode_index` for its latest revision.
     pub(crate) fn with_index(snapshot: Snapshot<Verified>, encoded: &[u8]) -> Self {
         let (words, _) = encoded.as_chunks::<8>();

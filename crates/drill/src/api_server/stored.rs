@@ -1,7 +1,7 @@
 //! The Kubernetes objects among the keys, as Lifeboat reads them itself. This finds a missing key
 //! or a damaged object at once, where an API server would only fail to get ready.
 
-use crate::{ApiServerOptions, DrillError, recorder::Recorder, run_blocking};
+use crate::{ApiServerOptions, DrillError, data::Expected, recorder::Recorder, run_blocking};
 use backup::include::{EncryptionFile, find_included_file};
 use etcd_schema::KeyValue;
 use inspect::{InspectError, View};
@@ -54,9 +54,11 @@ impl Stored {
     pub(super) async fn read(
         options: &ApiServerOptions,
         point: &RepositoryPoint,
-        keys: &KeyView,
+        expected: &Expected,
         recorder: &Recorder,
     ) -> Result<(Self, String), DrillError> {
+        let snapshot = Arc::clone(&expected.snapshot);
+        let keys = run_blocking(move || KeyView::of_verified(snapshot)).await;
         let (shared, prefix) = (keys.clone(), options.etcd_prefix.clone());
         let sampling = run_blocking(move || {
             let (view, _) = open_cluster(shared, Keyring::default(), prefix.as_deref())?;

@@ -140,8 +140,8 @@ impl KeyPages {
                 range_end: range.end.clone(),
                 limit: i64::try_from(self.limit).unwrap_or(1),
                 revision: self.revision.map_or(0, |revision| revision.0),
-                serializable: false,
                 keys_only: self.keys_only,
+                ..RangeRequest::default()
             };
             let bytes_max = if self.limit == 1 { usize::MAX } else { PAGE_BYTES_MAX };
             let error = match self.connection.read(request, bytes_max).await {
@@ -179,14 +179,8 @@ impl Connection {
     pub async fn count_keys(&self, revision: Revision) -> Result<u64, LiveError> {
         let (KeyRange { start: key, end: range_end }, revision) =
             (KeyRange::prefix(b""), revision.0);
-        let request = RangeRequest {
-            key,
-            range_end,
-            limit: 1,
-            revision,
-            serializable: false,
-            keys_only: true,
-        };
+        let request =
+            RangeRequest { key, range_end, revision, count_only: true, ..RangeRequest::default() };
         Ok(self.read(request, usize::MAX).await?.count.unsigned_abs())
     }
 
