@@ -23,6 +23,8 @@ from report import format_table
 
 UNIT_FILE = Path(__file__).resolve().parents[2] / "deploy/systemd/lifeboat.service"
 UNIT = dict(re.findall(r"^(\w+)=(.*)$", UNIT_FILE.read_text(), re.MULTILINE))
+# The unit's limits are shares of the host's memory. These are about those of a host with 2 GB.
+MEMORY_HIGH, MEMORY_MAX = "900M", "1G"
 CGROUPS = Path("/sys/fs/cgroup")
 KEYS, PARALLEL_BACKUPS = 500, 2
 PATIENCE_SECONDS = 1800
@@ -33,9 +35,9 @@ def plan_cgroups() -> dict[Path, dict[str, str]]:
     """The unit's limits as cgroup files. Version 1 cannot throttle, so MemoryHigh is its hard limit."""
     name, tasks = f"lifeboat-bench-{os.getpid()}", {"pids.max": UNIT["TasksMax"]}
     if (CGROUPS / "cgroup.controllers").exists():
-        return {CGROUPS / name: tasks | {"memory.high": UNIT["MemoryHigh"], "memory.max": UNIT["MemoryMax"]}}
+        return {CGROUPS / name: tasks | {"memory.high": MEMORY_HIGH, "memory.max": MEMORY_MAX}}
     own = dict(re.findall(r"[:,](pids|memory)(?:,\w+)*:/(.*)", Path("/proc/self/cgroup").read_text()))
-    limits = {"pids": tasks, "memory": {"memory.limit_in_bytes": UNIT["MemoryHigh"]}}
+    limits = {"pids": tasks, "memory": {"memory.limit_in_bytes": MEMORY_HIGH}}
     return {CGROUPS / controller / own[controller] / name: files for controller, files in limits.items()}
 
 

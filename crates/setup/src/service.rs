@@ -21,6 +21,10 @@ const UNIT_TEXT: &str = include_str!("../../../deploy/systemd/lifeboat.service")
 const UNIT_FILE: &str = "/etc/systemd/system/lifeboat.service";
 const DROP_IN_FILE: &str = "/etc/systemd/system/lifeboat.service.d/10-init.conf";
 
+/// The limits in the unit of release 1.0.0, which left too little page cache for a large database.
+const OLD_MEMORY_LIMITS: &str = "MemoryHigh=900M\nMemoryMax=1G\n";
+const MEMORY_LIMITS: &str = "OOMScoreAdjust=500\nMemoryHigh=50%\nMemoryMax=55%\n";
+
 /// The binary that [`UNIT_TEXT`] runs.
 const BINARY: &str = "/usr/local/bin/lifeboat";
 const OPT_BINARY: &str = "/opt/bin/lifeboat";
@@ -106,6 +110,9 @@ fn render_drop_in(unit: &str, directories: &[PathBuf], configuration: &str) -> S
     if !unit.contains("CAP_DAC_READ_SEARCH") {
         text += READ_PERMISSION;
     }
+    if unit.contains(OLD_MEMORY_LIMITS) {
+        text += MEMORY_LIMITS;
+    }
     for directory in directories {
         let escaped = directory.to_string_lossy().replace('\\', "\\\\").replace('"', "\\\"");
         // With `-`, the service starts and reports the problem if the directory is missing.
@@ -169,5 +176,12 @@ mod tests {
             "ReadWritePaths=\"-/tmp/a \\\"b\\\" 5%%\"\nProtectHome=read-only\nPrivateTmp=no\n"
         );
         assert_eq!(render_drop_in("[Service]\nPrivateUsers=yes", &[], ""), READ_PERMISSION);
+    }
+
+    #[test]
+    fn drop_in_replaces_the_old_default_memory_limits_but_not_the_users_own() {
+        let render = |limits| render_drop_in(&UNIT_TEXT.replace(MEMORY_LIMITS, limits), &[], "");
+        assert_eq!(render(OLD_MEMORY_LIMITS), MEMORY_LIMITS);
+        assert_eq!(render("MemoryHigh=2G\nMemoryMax=3G\n"), "");
     }
 }
