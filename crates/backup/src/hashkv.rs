@@ -12,7 +12,7 @@
 use etcd_live::{Connection, Connector, Endpoint, HashKv, LiveError, Member, Refusal, Status};
 use etcd_schema::{MemberId, RecordRevision, bucket};
 use futures::future::join_all;
-use repository::manifest::{HashKvCheck, HashKvComparison};
+use repository::manifest::{Etcd, HashKvCheck, HashKvComparison};
 use snapshot::{Snapshot, Verified};
 use std::{collections::BTreeMap, time::Duration};
 use tokio::time::{Instant, sleep};
@@ -117,6 +117,26 @@ pub(crate) async fn ask_members(
         }
     }
     Some(HashKvAnswers { revision, reference: None, by_member })
+}
+
+/// Compares the data of a volume snapshot with the members, because bbolt has no checksums that
+/// would show a wrong value. Returns `None` if the cluster is down, or the database is so large that
+/// this would block writes, which volume snapshots exist to avoid.
+pub(crate) async fn compare_volume(
+    connector: &Connector,
+    endpoints: &[Endpoint],
+    Etcd { revision, hash_kv, .. }: &Etcd,
+) -> Option<HashKvComparison> {
+    let choice = etcd_live::choose(connector, endpoints).await.ok()?;
+    let member = choice.candidates.first().filter(|it| it.status.is_cheap_to_hash())?;
+    let members = member.connection.real_members().await.ok()?.members;
+    let position =
+        SnapshotPosition { source: None, revision: *revision, compacted: Revision::UNSET };
+    let answers = ask_members(connector, endpoints, &members, position, HashKvPolicy::Warn).await?;
+    let compact_revision = Some(hash_kv.compact_revision.0);
+    let own =
+        etcd_schema::HashKv { hash: hash_kv.hash, hash_revision: revision.0, compact_revision };
+    Some(compare_hashes(&members, Some(&answers), &own))
 }
 
 /// Connects to all members, by the endpoints that were given and, where these do not lead to a

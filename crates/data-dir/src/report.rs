@@ -3,6 +3,7 @@
 use crate::clock::TimeBounds;
 use etcd_apply::{Applied, RaftLog, SalvageReport};
 use etcd_raftfiles::wal::{End, SegmentName};
+use etcd_schema::ClusterId;
 use kube_encryption::ObjectReport;
 use serde::{Deserialize, Serialize};
 use std::{fmt, path::PathBuf};
@@ -13,6 +14,8 @@ use units::Revision;
 pub struct StateReport {
     /// The revision of the state.
     pub revision: Revision,
+    /// The cluster that the WAL belongs to. Only a save reports it.
+    pub cluster: Option<ClusterId>,
     /// What the log was applied to.
     pub base: BaseOrigin,
     /// How far that base was held against the log.

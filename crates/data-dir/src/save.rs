@@ -10,6 +10,7 @@ use crate::{
     v2_keys::list_v2_keys,
 };
 use etcd_apply::{Applied, DatabaseFile, WriteError};
+use etcd_schema::ClusterId;
 use snapshot::{DigestRule, Existing, Finding, PartFile, Snapshot, Verified};
 use std::{
     fs::File,
@@ -105,6 +106,8 @@ pub(crate) fn write_state(
     let search = Search::new(member, &sources)?;
     let mut state = search.find_state(on_finding)?;
     state.report.dropped_v2_keys = list_v2_keys(member, search.log.as_ref());
+    state.report.cluster =
+        search.log.as_ref().map(|log| ClusterId(log.own.parts[0].metadata.cluster_id));
     write_database(member, &state.applied, &mut file, path, interrupted)?;
     Ok(state.report)
 }

@@ -68,7 +68,7 @@ impl LiveState {
     ///
     /// # Errors
     ///
-    /// A CORRUPT alarm is active. It does not reliably name the member that differs, and a volume
+    /// A CORRUPT alarm is active. It does not reliably name the member that differs, and a large volume
     /// snapshot is not compared with the members, so no member's volume is accepted.
     pub fn check_alarms(&self) -> Result<(), VolumeError> {
         if self.has_corrupt_alarm { Err(VolumeError::Corrupt) } else { Ok(()) }
@@ -94,12 +94,12 @@ impl LiveState {
     pub(super) fn check(
         &self,
         member: &StoppedMember,
+        cluster: Option<ClusterId>,
         replayed: Option<Replayed>,
         etcd: &mut manifest::Etcd,
     ) -> Result<(), BackupError> {
         let path = member.data_dir.clone();
-        let found = data_dir::outline(member)?.wal.map(|wal| wal.cluster);
-        if let Some(found) = found.filter(|found| *found != self.cluster_id) {
+        if let Some(found) = cluster.filter(|found| *found != self.cluster_id) {
             return Err(VolumeError::OtherCluster { path, found, live: self.cluster_id }.into());
         }
         self.check_alarms()?;

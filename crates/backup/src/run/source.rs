@@ -4,7 +4,7 @@
 //! | --- | --- | --- |
 //! | live | members are chosen: a revision is needed for the name | the stream, then the proof |
 //! | file | it is proved, and read in place | nothing |
-//! | data directory, volume snapshot | it is saved into the spool, and proved | nothing |
+//! | data directory, volume snapshot | it is saved into the spool, and proved | a host's volume is compared with the members |
 
 use super::{LiveState, Options, Volume, VolumeError, unless_interrupted};
 use crate::{
@@ -17,7 +17,7 @@ use crate::{
     spool::{Spool, SpoolError},
 };
 use codec::Identities;
-use data_dir::{DatabaseCheck, Replayed, StoppedMember, UseLog, save_offline_to_file};
+use data_dir::{DatabaseCheck, Replayed, StateReport, StoppedMember, UseLog, save_offline_to_file};
 use etcd_live::{Candidate, Connector, Endpoint};
 use etcd_schema::AlarmType;
 use futures::{
@@ -485,7 +485,7 @@ fn save_data_dir(
     };
     let written = saved.report.point.and_then(|point| point.written.latest);
     let mut dated = last_write(member, work.options.clock.now()).into_iter().chain(written).min();
-    let (replayed, check) = (saved.report.replayed, saved.report.check);
+    let StateReport { cluster, replayed, check, .. } = saved.report;
     if !matches!(origin, Origin::Member)
         && let Some(why) = saved.report.caveat().filter(|_| !saved.report.is_complete())
     {
@@ -503,7 +503,7 @@ fn save_data_dir(
             return Err(VolumeError::NotAtomic.into());
         }
         Origin::Snapshot(cut) => {
-            cut.before.check(member, replayed, &mut facts.etcd)?;
+            cut.before.check(member, cluster, replayed, &mut facts.etcd)?;
             dated = Some(cut.date(dated));
         }
         Origin::Import { taken_at, is_file_copy } => {
@@ -590,6 +590,15 @@ impl SpoolFilling {
         watcher: &Watcher,
     ) -> Result<Facts, BackupError> {
         match (self, source) {
+            (Self::Done(mut facts), Source::Volume { connector, endpoints, .. }) => {
+                if let Some(compared) =
+                    hashkv::compare_volume(connector, endpoints, &facts.etcd).await
+                {
+                    facts.etcd.hash_kv = compared;
+                    judge_hash_kv(&mut facts, options.hash_kv, watcher)?;
+                }
+                Ok(*facts)
+            }
             (Self::Done(facts), _) => Ok(*facts),
             (Self::Live(live), Source::Live { connector, endpoints }) => {
                 live.fill(spool, connector, endpoints, options, watcher).await

@@ -90,6 +90,17 @@ fn take_calls(settings: &Settings) -> String {
     calls.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
+fn restore_member(cluster: &mut Cluster, settings: &Settings) {
+    cluster.stop(0);
+    let dir = cluster.members()[0].data_dir();
+    std::fs::remove_dir_all(dir).unwrap();
+    let mut restore = command(settings, "restore --repo disk");
+    restore.args(["--data-dir", text(dir), "--name", cluster.members()[0].name()]);
+    restore.args(["--initial-cluster", &cluster.initial_cluster()]);
+    Run::of(restore.args(["--initial-advertise-peer-urls", &cluster.peer_url(0)])).ok();
+    cluster.start_all();
+}
+
 fn wait_for_file(settings: &Settings, name: &str) {
     until(name, || settings.path(name).exists().then_some(()), String::new);
 }
@@ -122,14 +133,7 @@ fn a_snapshot_under_load_restores_every_write_that_was_acknowledged_before_the_c
         assert!(manifest["etcd"]["cluster_id"].is_string(), "{manifest}");
         assert_eq!(take_calls(&settings), "release create release");
 
-        cluster.stop(0);
-        let dir = cluster.members()[0].data_dir();
-        std::fs::remove_dir_all(dir).unwrap();
-        let mut restore = command(&settings, "restore --repo disk");
-        restore.args(["--data-dir", text(dir), "--name", cluster.members()[0].name()]);
-        restore.args(["--initial-cluster", &cluster.initial_cluster()]);
-        Run::of(restore.args(["--initial-advertise-peer-urls", &cluster.peer_url(0)])).ok();
-        cluster.start_all();
+        restore_member(&mut cluster, &settings);
         let keys = Workload::new(&cluster, 1).read_keys();
         let last: u32 = std::fs::read_to_string(settings.path("last")).unwrap().parse().unwrap();
         for n in 1..last {
@@ -275,6 +279,28 @@ fn a_snapshot_that_cannot_be_read_fails_the_backup_and_is_released() {
         Run::of(unshare.args(backup.get_args())).code_is(code).stderr_has(&error);
         assert!(!settings.path("snap").exists());
     }
+}
+
+#[test]
+fn a_snapshot_with_a_wrong_value_does_not_replace_the_last_good_backup() {
+    let mut cluster = start_etcd(Etcd::V3_6, 1);
+    let settings = Settings::new(&yaml(&cluster, "5m"));
+    cluster.put("canary", "CANARY-A");
+    set_commands(&settings, &cut(&cluster, 0), RELEASE);
+    back_up(&settings).ok();
+    // After a restore, the WAL no longer has the value.
+    restore_member(&mut cluster, &settings);
+    set_commands(&settings, &cut(&cluster, 0), RELEASE);
+    back_up(&settings).ok();
+    cluster.put("later", "x");
+    let change = "sed -i s/CANARY-A/CANARY-B/g snap/member/snap/db";
+    set_commands(&settings, &format!("{}; {change}", cut(&cluster, 0)), RELEASE);
+    back_up(&settings).stderr_has(&["DIFFERS from the snapshot"]);
+    let status = Run::of(&mut command(&settings, "status --repo disk")).code_is(1);
+    assert!(status.stdout.contains("backup_unverified"), "{status}");
+    Run::of(&mut command(&settings, "restore --repo disk --data-dir restored")).ok();
+    Run::of(Command::new("grep").arg("CANARY-A").arg(settings.path("restored/member/snap/db")))
+        .ok();
 }
 
 #[test]
