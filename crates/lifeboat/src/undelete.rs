@@ -89,7 +89,7 @@ pub(crate) struct UndeleteArgs {
     #[arg(long, conflicts_with_all = ["replace", "at", "kubeconfig", "context"])]
     stuck: bool,
 
-    /// The kubeconfig file [default: $KUBECONFIG, or ~/.kube/config]
+    /// The kubeconfig file [default: $KUBECONFIG, ~/.kube/config, or the host's admin kubeconfig]
     #[arg(long, value_name = "FILE")]
     kubeconfig: Option<PathBuf>,
 

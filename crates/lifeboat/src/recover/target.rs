@@ -143,7 +143,9 @@ impl Target {
         }
         let replacing = discover.list_replacements().unwrap_or_default().into_keys();
         let named: BTreeSet<_> = discover.discover.iter().cloned().chain(replacing).collect();
-        (named.is_empty() || named == hosts).then_some(spec)
+        let is_local = named.iter().eq(["localhost"])
+            && matches!(&spec.hosts[..], [one] if is_this_machine(&one.host));
+        (named.is_empty() || named == hosts || is_local).then_some(spec)
     }
 
     fn explain(&self, error: DiscoveryError) -> Failure {

@@ -51,7 +51,7 @@ pub(crate) struct UndoArgs {
     #[arg(short, long)]
     yes: bool,
 
-    /// The kubeconfig file [default: $KUBECONFIG, or ~/.kube/config]
+    /// The kubeconfig file [default: $KUBECONFIG, ~/.kube/config, or the host's admin kubeconfig]
     #[arg(long, value_name = "FILE")]
     kubeconfig: Option<PathBuf>,
 

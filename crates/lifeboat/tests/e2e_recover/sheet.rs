@@ -246,7 +246,10 @@ fn local_run_survives_a_kill_in_each_step() {
             ));
             let state = format!("--state-dir /srv/{step}-{resumes}");
             if resumes {
-                let run = host.ssh(&format!("{recover} {state}")).stderr_has(&["resuming run"]);
+                // doctor names this host `localhost`, and the run by its address.
+                let hosts = if step == "install-files" { "--discover localhost" } else { "" };
+                let run =
+                    host.ssh(&format!("{recover} {state} {hosts}")).stderr_has(&["resuming run"]);
                 assert!(run.stdout.ends_with("Protected: prod\n"), "{step}: {run}");
                 assert_eq!(read_key(&cluster), "first");
             }

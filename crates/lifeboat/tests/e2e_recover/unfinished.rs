@@ -57,7 +57,11 @@ fn unfinished_run_does_not_take_over_a_later_outage() {
     break_at_end("--allow-healthy");
     write("last");
     host.ssh("rm /etc/lifeboat/key.txt");
-    let run = site.recover("").ok().stderr_has(&["resuming run", "NOT PROTECTED"]);
+    let run = site.recover("").ok().stderr_has(&[
+        "resuming run",
+        "which restores revision",
+        "NOT PROTECTED",
+    ]);
     assert!(!run.stdout.contains("Protected") && !run.stdout.contains("matching"), "{run}");
     assert_eq!(read(), "last\n");
 }

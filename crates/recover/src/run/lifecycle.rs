@@ -46,7 +46,10 @@ impl RunStore {
         spec: ClusterSpec,
         fleet: &Fleet,
     ) -> Result<(RecoveryPlan, Journal), RunError> {
-        fleet.report_remark(format!("resuming run {}, started {:.0}", plan.run, plan.made));
+        let revision = plan.backup.revision.filter(|_| plan.replace.is_none() && !plan.files_only);
+        let point =
+            revision.map(|it| format!(", which restores revision {it}")).unwrap_or_default();
+        fleet.report_remark(format!("resuming run {}, started {:.0}{point}", plan.run, plan.made));
         let (_, journal) = self.open_run(&plan.run)?;
         let mut plan = plan.with_current_spec(spec)?;
         plan.by = Some(self.current_holder()?);
