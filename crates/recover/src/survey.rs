@@ -182,7 +182,10 @@ impl Fleet {
         self.push_agent_once(agent).await?;
         let question = |host: &ResolvedHost| {
             let (data_dir, wal_dir) = (Some(host.data_dir.clone()), host.wal_dir.clone());
-            let running_data_dir = facts.get(&host.label).and_then(|it| it.data_elsewhere.clone());
+            let running_data_dir = facts
+                .get(&host.label)
+                .filter(|it| it.service_running)
+                .and_then(|it| it.data_elsewhere.clone());
             let question = AgentQuestion { as_root: true, ..AgentQuestion::default() };
             Some(AgentQuestion { data_dir, running_data_dir, wal_dir, ..question })
         };

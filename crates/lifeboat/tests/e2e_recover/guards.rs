@@ -80,7 +80,15 @@ fn unresponsive_etcd_is_replaced_only_without_quorum() {
 
     scene.hosts[1].ssh("systemctl stop etcd");
     assert!(scene.hosts[0].is_active("etcd"));
+    // An unrelated etcd is not taken for the stopped member.
+    scene.hosts[1].ssh(
+        "url=http://127.0.0.1:12379
+        systemd-run --unit other --service-type notify /opt/etcd-3.7/etcd --data-dir /other \
+          --listen-peer-urls http://127.0.0.1:12380 --listen-client-urls $url --advertise-client-urls $url &&
+        /opt/etcd-3.7/etcdctl --endpoints $url put a b",
+    );
     scene.run().ok();
+    assert!(scene.hosts[1].is_active("other"));
     scene.assert_serves_backup();
 }
 
