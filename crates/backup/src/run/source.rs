@@ -595,6 +595,9 @@ impl SpoolFilling {
                     hashkv::compare_volume(connector, endpoints, &facts.etcd).await
                 {
                     facts.etcd.hash_kv = compared;
+                    if facts.etcd.may_be_corrupt() {
+                        return Err(VolumeError::Differs { revision: facts.etcd.revision }.into());
+                    }
                     judge_hash_kv(&mut facts, options.hash_kv, watcher)?;
                 }
                 Ok(*facts)

@@ -110,6 +110,9 @@ pub enum VolumeError {
         "cannot back up from a volume snapshot: etcd has a CORRUPT alarm, so the member's data may be wrong"
     )]
     Corrupt,
+    /// At least half of the compared members have another HashKV.
+    #[error("the volume snapshot's data differs from the members' at revision {revision}")]
+    Differs { revision: units::Revision },
 }
 
 impl Explain for VolumeError {
@@ -117,7 +120,7 @@ impl Explain for VolumeError {
         match self {
             Self::Busy { .. } | Self::Lock(_) => FailureKind::Lease,
             Self::Incomplete { .. } | Self::NotAtomic => FailureKind::Damaged,
-            Self::Corrupt => FailureKind::MembersDiffer,
+            Self::Corrupt | Self::Differs { .. } => FailureKind::MembersDiffer,
             _ => FailureKind::Cluster,
         }
     }
@@ -148,6 +151,9 @@ impl Explain for VolumeError {
             Self::NotAtomic => advise!("back up through etcd's API instead of a volume snapshot"),
             Self::Corrupt => advise!(
                 "find the corrupt member with `lifeboat doctor` and replace it; until then, back up through etcd's API, which compares the members"
+            ),
+            Self::Differs { .. } => advise!(
+                "check the snapshot's storage, and this member with `lifeboat doctor`; until then, back up through etcd's API"
             ),
             Self::Stale { .. } => advise!(
                 "check that the snapshot is new, and that its member is running, healthy and among the endpoints"

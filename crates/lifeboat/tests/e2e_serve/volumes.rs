@@ -295,9 +295,7 @@ fn a_snapshot_with_a_wrong_value_does_not_replace_the_last_good_backup() {
     cluster.put("later", "x");
     let change = "sed -i s/CANARY-A/CANARY-B/g snap/member/snap/db";
     set_commands(&settings, &format!("{}; {change}", cut(&cluster, 0)), RELEASE);
-    back_up(&settings).stderr_has(&["DIFFERS from the snapshot"]);
-    let status = Run::of(&mut command(&settings, "status --repo disk")).code_is(1);
-    assert!(status.stdout.contains("backup_unverified"), "{status}");
+    back_up(&settings).code_is(3).stderr_has(&["differs from the members'"]);
     Run::of(&mut command(&settings, "restore --repo disk --data-dir restored")).ok();
     Run::of(Command::new("grep").arg("CANARY-A").arg(settings.path("restored/member/snap/db")))
         .ok();
