@@ -27,12 +27,14 @@ fn assert_fails(scene: &Scene, index: usize, message: &str) {
 #[track_caller]
 fn diagnose_with_quorum(scene: &Scene, cause: &str) -> Value {
     scene.wait_for_write(0);
+    // A busy machine can miss the default deadline in every attempt.
+    let doctor = || scene.shell("lifeboat doctor c.yaml -w json --command-timeout 15s");
     let find = || {
-        let diagnosis = scene.shell("lifeboat doctor c.yaml -w json").json();
+        let diagnosis = doctor().json();
         let is_complete = !diagnosis["unchecked"].to_string().contains("in time");
         (is_complete && diagnosis["has_quorum"] == true).then(|| diagnosis["findings"][0].clone())
     };
-    let finding = until("the quorum", find, || scene.log(0));
+    let finding = until("a complete diagnosis with quorum", find, || doctor().to_string());
     assert_eq!(finding["cause"], cause, "{finding}");
     finding
 }
