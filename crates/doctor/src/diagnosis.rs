@@ -73,6 +73,7 @@ impl Diagnosis {
         membership::prefer_replacement(seen, &mut findings);
         logs::add_evidence(seen, &mut findings);
         consequences::arrange(seen, &mut findings);
+        runs::prefer_finishing(seen, &mut findings);
         let mut unchecked = seen.unchecked.clone();
         for member in &seen.members {
             unchecked
