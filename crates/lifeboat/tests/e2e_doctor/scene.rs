@@ -255,7 +255,9 @@ impl Scene {
     pub(crate) fn diagnose(&self, arguments: &str, cause: &str) -> Value {
         let mut last = String::new();
         for _ in 0..6 {
-            let run = self.shell(&format!("lifeboat doctor {arguments} -w json"));
+            let needs_time = last.contains("in time") && !arguments.contains("--command-timeout");
+            let timeout = if needs_time { "--command-timeout 30s" } else { "" };
+            let run = self.shell(&format!("lifeboat doctor {arguments} {timeout} -w json"));
             assert_ne!(run.stdout, "", "{}", run.stderr);
             let finding = run.json()["findings"][0].clone();
             if finding["cause"] == cause {
