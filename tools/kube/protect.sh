@@ -31,7 +31,8 @@ accept_key() {
 }
 is_recorded() { inside lifeboat log history "/registry/configmaps/protect/$1" -w json | has '"put"'; }
 with_key() { inside env AWS_ACCESS_KEY_ID="$1" AWS_SECRET_ACCESS_KEY="$1-secret" "${@:2}"; }
-count_backups() { inside lifeboat list | wc -l; }
+# The count of backups may stay the same, because each backup is followed by a prune.
+newest_backup() { inside lifeboat list | grep -oE '[0-9]{20}-[0-9T]+Z' | sort | tail -n 1; }
 service_pid() { inside systemctl show --value --property MainPID lifeboat; }
 
 # expect_protection NAME: the service records a new object, and takes a backup on request.
@@ -39,9 +40,9 @@ expect_protection() {
   local before
   kubectl create configmap "$1" >/dev/null
   pause=1 until_true 60 "history continues: $1" is_recorded "$1"
-  before=$(count_backups)
+  before=$(newest_backup)
   inside systemctl kill --signal USR1 lifeboat
-  has_new_backup() { [ "$(count_backups)" -gt "$before" ]; }
+  has_new_backup() { [[ $(newest_backup) > $before ]]; }
   pause=1 until_true 60 "backups continue: $1" has_new_backup
   inside lifeboat status
 }
