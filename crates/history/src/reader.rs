@@ -15,18 +15,16 @@ use repository::{
     history::{
         Block, BlockError, BlockIndex, EMPTY_BLOCK_BYTES, HistoryCatalog, ListedSegment,
         RevisionRange, SEGMENT_BYTES_MAX, SegmentName, TimelineHistory, TimelineId,
+        VanishedSegments,
     },
 };
 use std::{
     cmp::Ordering,
     collections::{BTreeSet, VecDeque},
 };
-use stores::{REQUESTS_PARALLEL, StoreError};
+use stores::REQUESTS_PARALLEL;
 use tokio::sync::mpsc;
 use units::Revision;
-
-/// How often segments are listed anew because one was merged away.
-const LISTINGS_MAX: usize = 10;
 
 /// How many segments are read at each end of an idle period, and on each side of a time in it.
 const IDLE_KEPT: usize = 32;
@@ -214,7 +212,7 @@ impl HistoryAccess {
         mut segments: Vec<ListedSegment>,
         sender: mpsc::Sender<FetchedSegment>,
     ) -> Result<(), HistoryError> {
-        let mut sent = BTreeSet::new();
+        let (mut sent, mut vanished) = (BTreeSet::new(), VanishedSegments::default());
         'listings: for listings in 1.. {
             if listings > 1 {
                 let catalog = self.repository.history(&self.cluster).await?;
@@ -234,8 +232,8 @@ impl HistoryAccess {
                     .collect();
                 for (name, read) in names.into_iter().zip(join_all(reads).await) {
                     let (blocks, error) = match read {
-                        Err(RepositoryError::Store(StoreError::NotFound { .. }))
-                            if listings < LISTINGS_MAX =>
+                        Err(RepositoryError::Store(error))
+                            if vanished.should_list_again(&error) =>
                         {
                             continue 'listings;
                         }

@@ -2,6 +2,7 @@
 //! so these repositories have no contents.
 
 mod long;
+mod merging;
 
 use codec::{Encoding, Identities};
 use history::HistoryAccess;

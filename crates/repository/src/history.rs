@@ -30,6 +30,7 @@ mod summary;
 mod survey;
 mod timeline;
 mod undescribed;
+mod vanished;
 
 #[cfg(test)]
 mod tests;
@@ -56,3 +57,4 @@ pub use succession::{Standing, find_latest};
 pub use survey::{HistorySurvey, HistorySurveyor, SurveyDetail};
 pub(crate) use timeline::GUARD_PIN;
 pub use timeline::{TimelineId, TimelineStart};
+pub use vanished::VanishedSegments;

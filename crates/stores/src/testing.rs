@@ -68,6 +68,8 @@ enum Plan {
     Full,
     /// Deletions fail if the path is locked.
     Locking(fn(&str) -> bool),
+    /// The function is called before each operation.
+    Racing(fn(&StoreRequest)),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -143,6 +145,11 @@ impl Faults {
         self.state().plan = Plan::Locking(is_locked);
     }
 
+    /// From now on `other_process` runs before each operation.
+    pub fn race(&self, other_process: fn(&StoreRequest)) {
+        self.state().plan = Plan::Racing(other_process);
+    }
+
     /// From now on all is well.
     pub fn heal(&self) {
         self.state().plan = Plan::Healthy;
@@ -167,6 +174,10 @@ impl Faults {
                 if at.operation == StoreOperation::Delete && is_locked(&at.path) =>
             {
                 Verdict::Locked
+            }
+            Plan::Racing(other_process) => {
+                other_process(at);
+                Verdict::Pass
             }
             Plan::Full => match at.operation {
                 StoreOperation::Create | StoreOperation::Write | StoreOperation::Finish => {

@@ -4,8 +4,9 @@
 //! another digest. The only thing that is ever deleted there is a segment whose blocks were read back in a merged one.
 
 use super::{
-    HistoryCatalog, RevisionRange, SegmentName, TimelineHistory, TimelineId, Verdict,
-    rewrite::{LISTINGS_MAX, RewriteError, reseal_blocks},
+    HistoryCatalog, RevisionRange, SegmentName, TimelineHistory, TimelineId, VanishedSegments,
+    Verdict,
+    rewrite::{RewriteError, reseal_blocks},
 };
 use crate::{
     ClusterName, Repository, RepositoryError,
@@ -47,10 +48,11 @@ pub struct CopiedHistory {
 impl HistoryCopy<'_> {
     /// Copies what the destination lacks. Returns `None` if no history goes on from a backup that is there.
     pub async fn run(&self) -> Result<Option<CopiedHistory>, RewriteError> {
-        let (mut copied, mut listings) = (CopiedHistory::default(), 1);
+        let (mut copied, mut vanished) = (CopiedHistory::default(), VanishedSegments::default());
         loop {
             match self.copy_listed(&mut copied).await {
-                Err(error) if error.is_gone() && listings < LISTINGS_MAX => listings += 1,
+                Err(RewriteError::Repository(RepositoryError::Store(error)))
+                    if vanished.should_list_again(&error) => {}
                 has_history => return Ok(has_history?.then_some(copied)),
             }
         }

@@ -10,11 +10,11 @@
 //! different keys from deleting each other's twins. A twin has as many blocks as its original, so no merge takes it for a part.
 
 use super::{
-    Block, ListedSegment, SegmentName,
-    rewrite::{LISTINGS_MAX, RewriteError, reseal_blocks},
+    Block, ListedSegment, SegmentName, VanishedSegments,
+    rewrite::{RewriteError, reseal_blocks},
 };
 use crate::{
-    ClusterName, Repository,
+    ClusterName, Repository, RepositoryError,
     lease::{Holder, SystemClock, Terms, WriterLease},
 };
 use codec::{Encoding, Identities};
@@ -93,13 +93,14 @@ impl<'a> HistoryRekey<'a> {
     }
 
     async fn write_twins(&mut self) -> Result<(), RewriteError> {
-        for _ in 1..LISTINGS_MAX {
+        let mut vanished = VanishedSegments::default();
+        loop {
             match self.write_listed_twins().await {
-                Err(error) if error.is_gone() => {}
+                Err(RewriteError::Repository(RepositoryError::Store(error)))
+                    if vanished.should_list_again(&error) => {}
                 written => return written,
             }
         }
-        self.write_listed_twins().await
     }
 
     async fn write_listed_twins(&mut self) -> Result<(), RewriteError> {

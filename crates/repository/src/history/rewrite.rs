@@ -6,9 +6,6 @@ use advice::{Advice, Explain, FailureKind, advise};
 use codec::{Bandwidth, CodecError, Encoding, Identities};
 use stores::StoreError;
 
-/// How often history is listed anew because a segment was merged away.
-pub(super) const LISTINGS_MAX: usize = 10;
-
 /// Why history was not copied, or not encrypted anew. Nothing of it is lost.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -35,13 +32,6 @@ pub enum RewriteError {
 impl From<StoreError> for RewriteError {
     fn from(error: StoreError) -> Self {
         Self::Repository(error.into())
-    }
-}
-
-impl RewriteError {
-    /// Whether a segment has gone since it was listed.
-    pub(super) fn is_gone(&self) -> bool {
-        matches!(self, Self::Repository(RepositoryError::Store(StoreError::NotFound { .. })))
     }
 }
 
