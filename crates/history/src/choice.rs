@@ -237,7 +237,8 @@ impl HistoryAccess {
         let base = &chosen.backup.manifest;
         chosen.precedes_loss = losses.list_open().any(|loss| !loss.precedes(base));
         chosen.fallen = listing.find_loss_for(losses, base, is_latest).or(chosen.fallen);
-        if is_latest && let Some(lines) = self.check_lines(several_lines, &chosen, &from, now).await
+        if is_latest
+            && let Some(lines) = self.check_lines(several_lines, &chosen, &from, now).await?
         {
             return Ok(ChosenPoint { several_lines: Some(Box::new(lines)), ..chosen });
         }
@@ -412,7 +413,7 @@ impl HistoryAccess {
         let mut known = stretch.revisions.after;
         for base in backed_up.rev() {
             // A backup of a copy does not show where the captured cluster was.
-            if !self.is_ahead(stretch.timeline, &base.manifest).await {
+            if !self.is_ahead(stretch.timeline, &base.manifest).await? {
                 known = known.max(base.manifest.etcd.revision);
                 break;
             }

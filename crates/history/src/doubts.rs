@@ -2,7 +2,9 @@
 
 use crate::{ChosenPoint, HistoryAccess, RestorePoint};
 use data_dir::HistoryPoint;
-use repository::history::{HistoryCatalog, HistoryStatus, RevisionRange, TimelineStatus};
+use repository::history::{
+    HistoryCatalog, HistoryStatus, RevisionRange, TimelineHistory, TimelineStatus,
+};
 use units::Revision;
 
 pub(crate) fn list_doubts(
@@ -55,13 +57,13 @@ impl HistoryAccess {
         let replay =
             chosen.replay.as_ref().filter(|replay| replay.revision > base.etcd.revision)?;
         let last = RevisionRange { after: Revision(replay.revision.0 - 1), last: replay.revision };
-        let segment = catalog
-            .timeline(replay.timeline)?
-            .segments
-            .iter()
-            .find(|segment| segment.name.revisions.contains(last))?;
-        let (blocks, _) = self.repository.read_segment(&self.cluster, segment.name).await.ok()?;
-        let block = blocks.iter().find(|block| block.index.revisions().contains(last))?;
+        let select = |timeline: &TimelineHistory| {
+            let mut names = timeline.segments.iter().map(|segment| segment.name);
+            Vec::from_iter(names.find(|name| name.revisions.contains(last)))
+        };
+        let timeline = catalog.timeline(replay.timeline)?;
+        let search = self.find_block(timeline, select, |it| it.index.revisions().contains(last));
+        let block = search.await.ok()??;
         block.has_other_keys(base).then(|| {
             format!("history and backup {} are encrypted to different recipients, so you may need an identity for each; `lifeboat rekey --all` re-encrypts both to the same recipients", base.id)
         })

@@ -12,6 +12,7 @@
 //! that can read what it writes.
 
 mod base;
+mod block_search;
 pub mod capture;
 mod chain;
 mod changes;

@@ -1,7 +1,7 @@
 //! Corrects the candidates for `latest` with what only the blocks of history show: a backup that
 //! seems to continue a timeline can be of a clone.
 
-use crate::{ChosenPoint, HistoryAccess, other_timelines::Candidates};
+use crate::{ChosenPoint, HistoryAccess, HistoryError, other_timelines::Candidates};
 use jiff::Timestamp;
 use repository::{
     history::Stretch,
@@ -16,12 +16,12 @@ impl HistoryAccess {
         chosen: &ChosenPoint,
         from: &Candidates<'_>,
         now: Timestamp,
-    ) -> Option<SeveralLines> {
+    ) -> Result<Option<SeveralLines>, HistoryError> {
         let (listing, is_ambiguous) = (from.listing, listed.is_some());
         let candidates = match listed {
             Some(several) => several.lines,
             None if chosen.replay.is_none() => vec![DataLine::new(listing, &chosen.backup, None)],
-            None => return None,
+            None => return Ok(None),
         };
         let mut lines = Vec::new();
         for line in candidates {
@@ -35,8 +35,8 @@ impl HistoryAccess {
             {
                 let replays = line.revision > backup.manifest.etcd.revision;
                 let last = line.revision.min(stretch.revisions.last);
-                if (replays || self.is_ahead(stretch.timeline, &backup.manifest).await)
-                    && let Ok(base) = self.choose_base(stretch, last).await
+                if (replays || self.is_ahead(stretch.timeline, &backup.manifest).await?)
+                    && let base = self.choose_base(stretch, last).await?
                     && base.id() != backup.id()
                 {
                     let recorded = DataLine::new(listing, base, Some((last, stretch.until())));
@@ -48,6 +48,6 @@ impl HistoryAccess {
             }
             lines.push(line);
         }
-        (is_ambiguous || lines.len() > 1).then(|| SeveralLines::new(listing, lines, now))
+        Ok((is_ambiguous || lines.len() > 1).then(|| SeveralLines::new(listing, lines, now)))
     }
 }

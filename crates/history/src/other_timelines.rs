@@ -165,7 +165,7 @@ impl HistoryAccess {
             ));
         }
         if let Some(own) = own.filter(|_| !matches!(point, RestorePoint::Backup(_)))
-            && self.is_ahead(own, base).await
+            && self.is_ahead(own, base).await?
         {
             doubts.push(format!(
                 "the captured cluster had not yet reached revision {} when backup {} was taken; either the clocks differ, or that backup is of a copy of the cluster",

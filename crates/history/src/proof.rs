@@ -134,7 +134,7 @@ impl HistoryAccess {
                 let is_sound = findings.as_ref().is_ok_and(|findings| {
                     !findings.iter().any(|(_, outcome)| matches!(outcome, ProofOutcome::Damaged(_)))
                 });
-                if !is_sound && let Some(foreign) = self.find_foreign(timeline, &bases, at).await {
+                if !is_sound && let Some(foreign) = self.find_foreign(timeline, &bases, at).await? {
                     report.warnings.push(format!(
                         "backup {} was not compared with history: the captured cluster had another \
                          revision when it was taken, so it may be of a copy of the cluster",
@@ -159,14 +159,14 @@ impl HistoryAccess {
         timeline: &TimelineHistory,
         bases: &[&Manifest],
         at: usize,
-    ) -> Option<usize> {
+    ) -> Result<Option<usize>, HistoryError> {
         for (index, base) in bases.iter().enumerate().take(at + 2).skip(at.max(1)) {
-            let fit = self.check_base(timeline, base).await;
-            if matches!(fit, Ok(BaseFit::Contradicted)) || self.is_ahead(timeline, base).await {
-                return Some(index);
+            let fit = self.check_base(timeline, base).await?;
+            if fit == BaseFit::Contradicted || self.is_ahead(timeline, base).await? {
+                return Ok(Some(index));
             }
         }
-        None
+        Ok(None)
     }
 
     /// Returns false if the base or some of the segments were pruned during the verification.

@@ -8,7 +8,7 @@ use crate::{HistoryAccess, HistoryError};
 use jiff::Timestamp;
 use repository::{
     Manifest,
-    history::{BASE_SKEW_MAX, RevisionRange, Stretch, TimelineHistory},
+    history::{BASE_SKEW_MAX, Block, RevisionRange, Stretch, TimelineHistory},
     listing::ListedBackup,
 };
 use units::Revision;
@@ -51,7 +51,7 @@ impl HistoryAccess {
             }
             match self.check_base(stretch.timeline, &base.manifest).await? {
                 BaseFit::Confirmed => return Ok(base),
-                BaseFit::Unconfirmed if self.is_ahead(stretch.timeline, &base.manifest).await => {}
+                BaseFit::Unconfirmed if self.is_ahead(stretch.timeline, &base.manifest).await? => {}
                 BaseFit::Unconfirmed if base.manifest.etcd.revision == revision => return Ok(base),
                 BaseFit::Unconfirmed => _ = unconfirmed.get_or_insert(base),
                 BaseFit::Contradicted => {}
@@ -61,25 +61,26 @@ impl HistoryAccess {
     }
 
     /// Returns true if the capture confirmed a lower revision as the current one after the backup
-    /// had finished. An unreadable segment shows nothing; a replay that needs it reports that.
-    pub(crate) async fn is_ahead(&self, timeline: &TimelineHistory, base: &Manifest) -> bool {
+    /// had finished.
+    pub(crate) async fn is_ahead(
+        &self,
+        timeline: &TimelineHistory,
+        base: &Manifest,
+    ) -> Result<bool, HistoryError> {
         let (revision, now) = (base.etcd.revision, Timestamp::now());
         let is_later = |time: Timestamp| time.duration_since(base.finished) > BASE_SKEW_MAX;
-        let names = timeline.segments.iter().map(|segment| segment.name);
-        let mut names: Vec<_> =
-            names.filter(|name| name.revisions.after < revision && is_later(name.until)).collect();
-        names.sort_by_key(|name| name.until);
-        for name in names.into_iter().take(SEGMENTS_MAX) {
-            let read = self.repository.read_segment(&self.cluster, name).await;
-            let blocks = read.map(|(blocks, _)| blocks).unwrap_or_default();
-            if blocks.iter().map(|block| &block.index).any(|index| {
-                let confirmed = index.caught_up;
-                index.revisions().last < revision && is_later(confirmed) && confirmed <= now
-            }) {
-                return true;
-            }
-        }
-        false
+        let select = |timeline: &TimelineHistory| {
+            let names = timeline.segments.iter().map(|segment| segment.name);
+            let mut names: Vec<_> =
+                names.filter(|it| it.revisions.after < revision && is_later(it.until)).collect();
+            names.sort_by_key(|name| name.until);
+            names.truncate(SEGMENTS_MAX);
+            names
+        };
+        let confirms_lower = |Block { index, .. }: &Block| {
+            index.revisions().last < revision && is_later(index.caught_up) && index.caught_up <= now
+        };
+        Ok(self.find_block(timeline, select, confirms_lower).await?.is_some())
     }
 
     pub(crate) async fn check_base(

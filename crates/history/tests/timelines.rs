@@ -1,6 +1,7 @@
 //! Which timeline and which base a point gets. Only names, indexes and manifests matter for that,
 //! so these repositories have no contents.
 
+mod clones;
 mod long;
 mod merging;
 

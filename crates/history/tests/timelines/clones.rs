@@ -1,0 +1,81 @@
+//! A clone's backup is recognised even if the segments that reveal it are hard to read.
+
+use super::{Scene, at, time};
+use history::HistoryError;
+use repository::{Repository, history::read_blocks};
+use std::{fs, path::Path, sync::Arc};
+use stores::{
+    Store, StoreRequest,
+    testing::{Faults, faulty},
+};
+
+/// Each point, with the second at which history ends.
+fn list_cases() -> [(String, i64); 3] {
+    [("latest".into(), 90), ("revision:112".into(), 150), (time(47), 150)]
+}
+
+/// The clone's backup has revision 112 while the captured cluster has 102.
+async fn record_with_clone(end: i64) -> Scene {
+    let scene = Scene::new().await;
+    let timeline = scene.begin("a", 0, 100, 50).await;
+    scene.record(timeline, 0..end, 100).await;
+    scene.back_up("a", 22, 112, 50);
+    scene
+}
+
+async fn add_faults(scene: &mut Scene) -> Arc<Faults> {
+    let (store, faults) = faulty(Store::local(scene.folder.path()));
+    scene.access.repository = Repository::open(store).await.unwrap();
+    faults
+}
+
+/// Returns the base's revision and the point's, or `None` if the user must choose.
+async fn choose(scene: &Scene, point: &str) -> Result<Option<(i64, i64)>, HistoryError> {
+    let chosen = scene.access.choose_point(&point.parse().unwrap(), at(9000), &|_| ()).await?;
+    let revisions = (chosen.backup.manifest.etcd.revision.0, chosen.revision().0);
+    Ok(chosen.several_lines.is_none().then_some(revisions))
+}
+
+fn delete_part(request: &StoreRequest) {
+    let file = Path::new(request.url.strip_prefix("file://").unwrap()).join(&request.path);
+    if fs::read(&file).is_ok_and(|bytes| read_blocks(&bytes.into()).0.len() == 1) {
+        fs::remove_file(file).unwrap();
+    }
+}
+
+#[tokio::test]
+async fn a_merge_does_not_change_the_choice() {
+    let mut found = Vec::new();
+    for (point, end) in list_cases() {
+        let mut scene = record_with_clone(end).await;
+        let (repository, cluster) = (&scene.access.repository, &scene.access.cluster);
+        let listed = repository.history(cluster).await.unwrap().timelines.remove(0);
+        repository.merge_segments(cluster, &listed, at(9000), async |_| Vec::new()).await.unwrap();
+        add_faults(&mut scene).await.race(delete_part);
+        found.push(choose(&scene, &point).await.unwrap());
+    }
+    assert_eq!(found, [None, Some((100, 112)), Some((100, 105))]);
+}
+
+#[tokio::test]
+async fn a_failed_request_does_not_change_the_choice() {
+    let mut wrong = Vec::new();
+    for (point, end) in list_cases() {
+        let mut scene = record_with_clone(end).await;
+        scene.merge().await;
+        let faults = add_faults(&mut scene).await;
+        let before = faults.operations();
+        let expected = choose(&scene, &point).await.unwrap();
+        for request in 1..=faults.operations() - before {
+            let number = faults.operations() + request;
+            faults.fail_at(number);
+            if let Ok(found) = choose(&scene, &point).await
+                && found != expected
+            {
+                let failed = &faults.log()[usize::try_from(number).unwrap() - 1];
+                wrong.push(format!("{point} is {found:?} after a failed {failed}"));
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "{wrong:#?}");
+}
