@@ -19,6 +19,8 @@ pub enum Check {
     RecentHealth,
     /// The next release of etcd will start.
     NextUpgrade,
+    /// The voting members hold the same data.
+    SameData,
 }
 
 /// How far a check was made. What it found is among the findings.
@@ -38,28 +40,42 @@ impl Check {
             Self::Durability => "durability",
             Self::RecentHealth => "recent health",
             Self::NextUpgrade => "upgrade readiness",
+            Self::SameData => "data consistency",
         }
     }
 
-    fn covers(self, member: &MemberFacts) -> bool {
+    fn covers(self, seen: &Observations, member: &MemberFacts) -> bool {
         let is_unmounted = member.local.as_ref().is_some_and(|it| it.unmounted_dir.is_some());
         match self {
             Self::OneCluster => member.state().is_some(),
             Self::Durability => is_unmounted || member.live.is_some() && member.files.has_disks(),
             Self::RecentHealth => member.log.is_read,
             Self::NextUpgrade => !lacks_upgrade_facts(member),
+            Self::SameData => {
+                member.state().is_some_and(|state| state.is_learner || is_compared(seen, member))
+            }
         }
     }
+}
+
+/// Returns true if the member is the only voter, or its hash is comparable with another one.
+fn is_compared(seen: &Observations, member: &MemberFacts) -> bool {
+    let hash = |member: &MemberFacts| member.live.as_ref()?.hash;
+    let Some(own) = hash(member) else {
+        return seen.listed_members().iter().filter(|listed| !listed.is_learner).count() == 1;
+    };
+    let hashes = seen.members.iter().filter_map(hash);
+    hashes.filter(|it| it.compact_revision == own.compact_revision).count() > 1
 }
 
 pub(crate) fn list(seen: &Observations) -> Vec<CheckResult> {
     let absent = || list_unqueried(seen).map(|listed| &listed.name).chain(&seen.unexamined);
     let result = |check: Check| {
-        let missed = seen.members.iter().filter(|member| !check.covers(member));
+        let missed = seen.members.iter().filter(|member| !check.covers(seen, member));
         let skipped = missed.map(|member| &member.name).chain(absent()).cloned().collect();
         CheckResult { check, skipped }
     };
-    [Check::OneCluster, Check::Durability, Check::RecentHealth, Check::NextUpgrade]
+    [Check::OneCluster, Check::Durability, Check::RecentHealth, Check::NextUpgrade, Check::SameData]
         .map(result)
         .into()
 }
@@ -67,6 +83,8 @@ pub(crate) fn list(seen: &Observations) -> Vec<CheckResult> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use etcd_live::DataHash;
+    use units::Revision;
 
     #[test]
     fn a_check_names_the_members_that_it_missed() {
@@ -74,6 +92,29 @@ mod tests {
         seen.members.pop();
         seen.members[0].log.is_read = true;
         let skipped: Vec<_> = list(&seen).into_iter().map(|it| it.skipped.join(" ")).collect();
-        assert_eq!(skipped, ["m3", "m1 m2 m3", "m2 m3", "m1 m2 m3"]);
+        assert_eq!(skipped, ["m3", "m1 m2 m3", "m2 m3", "m1 m2 m3", "m1 m2 m3"]);
+    }
+
+    #[test]
+    fn data_is_checked_only_for_members_with_comparable_hashes() {
+        // The compaction revision of each member's hash, if it returned one.
+        for (compactions, expected) in [
+            (&[None][..], ""),
+            (&[Some(5), Some(5), Some(5)], ""),
+            (&[Some(5), Some(5), None], "m3"),
+            (&[Some(5), Some(9), Some(5)], "m2"),
+            (&[Some(5), None, None], "m1 m2 m3"),
+        ] {
+            let mut seen = Observations::healthy(compactions.len() as u64);
+            for (index, compaction) in compactions.iter().enumerate() {
+                seen.live_mut(index).hash = compaction.map(|at| DataHash {
+                    revision: Revision(100),
+                    compact_revision: Revision(at),
+                    hash: 1,
+                });
+            }
+            let result = list(&seen).into_iter().find(|it| it.check == Check::SameData).unwrap();
+            assert_eq!(result.skipped.join(" "), expected, "{compactions:?}");
+        }
     }
 }

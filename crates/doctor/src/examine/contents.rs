@@ -59,6 +59,8 @@ impl Examination {
             states.iter().map(|state| state.revision).min().unwrap_or_default()
         };
         // Hashing blocks a member, so they take turns. With the alarm, there is no deadline.
+        // Otherwise they get a full timeout, however long the other checks took.
+        let deadline = deadline.max(Instant::now() + self.patience);
         let mut hashes = Vec::new();
         for (at, endpoint) in self.list_serving() {
             let request = Request::Hash { endpoint, revision };

@@ -1,7 +1,7 @@
 //! A diagnosis as text.
 
 use crate::output::escape_to_one_line;
-use doctor::{Diagnosis, Finding, Severity, Step};
+use doctor::{Check, Diagnosis, Finding, Severity, Step};
 use std::collections::BTreeMap;
 
 pub(super) fn render(diagnosis: &Diagnosis) -> String {
@@ -25,11 +25,14 @@ pub(super) fn render(diagnosis: &Diagnosis) -> String {
 fn describe_skipped(diagnosis: &Diagnosis) -> Vec<String> {
     let mut groups = BTreeMap::<_, Vec<_>>::new();
     for result in diagnosis.checks.iter().filter(|it| !it.skipped.is_empty()) {
-        groups.entry(result.skipped.join(", ")).or_default().push(result.check.describe());
+        let needs = match result.check {
+            Check::SameData => "a hash from each member, with no compaction in between",
+            _ => "root on each host, and etcd's unit, manifest or container",
+        };
+        groups.entry((result.skipped.join(", "), needs)).or_default().push(result.check.describe());
     }
-    let describe = |(members, checks): (String, Vec<&str>)| {
-        let needs = "this needs root on each host, and etcd's unit, manifest or container";
-        format!("{members}: {}; {needs}", checks.join(", "))
+    let describe = |((members, needs), checks): ((String, &str), Vec<&str>)| {
+        format!("{members}: {}; this needs {needs}", checks.join(", "))
     };
     groups.into_iter().map(describe).collect()
 }
@@ -49,7 +52,7 @@ fn summarize(diagnosis: &Diagnosis) -> String {
     };
     let incomplete = diagnosis.checks.iter().filter(|it| !it.skipped.is_empty());
     let incomplete = incomplete.map(|it| it.check.describe()).collect::<Vec<_>>().join(", ");
-    let membership = diagnosis.checks.iter().filter(|it| it.check == doctor::Check::OneCluster);
+    let membership = diagnosis.checks.iter().filter(|it| it.check == Check::OneCluster);
     let unreached = Vec::from_iter(membership.flat_map(|it| it.skipped.clone())).join(", ");
     let verdict = match diagnosis.has_quorum {
         Some(true) if faults == 0 && !unreached.is_empty() => {
