@@ -72,3 +72,6 @@ pub use reply::{Alarm, AlarmKind, Downgrade, HashKv, Header, Members, Status};
 pub use snapshot_stream::{DIGEST_LEN, SnapshotPart, SnapshotStream, StreamFault};
 pub use tls::{LastUsable, TlsFault, TlsRenewal, TlsSetupError};
 pub use watch::{WatchBatch, WatchStream, WatchedChange, find_release_with_sound_watch};
+
+/// The prefix of the key that a recovery writes and deletes to test the cluster.
+pub const PROBE_KEY_PREFIX: &str = "lifeboat/recover/";

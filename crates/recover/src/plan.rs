@@ -288,7 +288,7 @@ impl RecoveryPlan {
     /// The key and the value that are written, read and removed to prove that the new cluster takes writes.
     pub fn probe_entry(&self) -> (String, String) {
         (
-            format!("lifeboat/recover/{}", self.run),
+            format!("{}{}", etcd_live::PROBE_KEY_PREFIX, self.run),
             "written by lifeboat recover, and removed".to_owned(),
         )
     }

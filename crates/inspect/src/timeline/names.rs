@@ -67,12 +67,16 @@ impl Names {
         self.catalogs.iter().find_map(|catalog| catalog.locate(key))
     }
 
-    /// Returns true for a record of the API server that is not an object, such as a master lease.
+    /// Returns true for a record of the API server that is not an object, such as a master lease,
+    /// and for the test key of a recovery.
     pub(super) fn is_internal(&self, key: &[u8]) -> bool {
         let mut relative = self.catalogs.iter().filter_map(|it| key.strip_prefix(it.prefix()));
-        relative.any(|rest| {
-            [&b"/masterleases/"[..], b"/peerserverleases/"].iter().any(|it| rest.starts_with(it))
-        })
+        key.starts_with(etcd_live::PROBE_KEY_PREFIX.as_bytes())
+            || relative.any(|rest| {
+                [&b"/masterleases/"[..], b"/peerserverleases/"]
+                    .iter()
+                    .any(|it| rest.starts_with(it))
+            })
     }
 
     /// Returns the keys of an object's namespace and CRD, whose deletion also deletes the object.

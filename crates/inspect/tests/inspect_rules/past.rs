@@ -394,3 +394,16 @@ async fn history_has_exact_changes_and_the_latest_source_summarises_a_restore() 
         assert_eq!(json!(fields.map(|name| &found[0][name])), expected, "{at}");
     }
 }
+
+#[tokio::test]
+async fn the_test_key_of_a_recovery_is_not_an_accident() {
+    let mut etcd = Writes(Vec::new());
+    for key in ["lifeboat/recover/run", "lifeboat/mine"] {
+        etcd.put(key, "1");
+        etcd.0.push((key.into(), None));
+    }
+    let snapshot = etcd.save();
+    let source = file(&snapshot);
+    assert_eq!(deleted(&source, "").await.unwrap(), ["4: lifeboat/mine", "1 hidden"]);
+    assert!(deleted(&source, "--all").await.unwrap().concat().contains("lifeboat/recover/run"));
+}
