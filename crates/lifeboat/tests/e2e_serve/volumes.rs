@@ -445,6 +445,9 @@ repositories: [{{name: disk, url: /var/lib/lifeboat/backups}}]",
     host.write("/etc/systemd/system/lifeboat.service.d/override.conf", drop_in);
     restart_until("backup done");
     assert!(!host.journal("lifeboat").contains("cannot release"));
+    let problems = host.ssh("journalctl -u lifeboat -p warning").stdout;
+    assert!(problems.contains("cannot create the volume snapshot"), "{problems}");
+    assert!(!problems.contains("backup done"), "{problems}");
     let devices = host.ssh("systemctl show -p DevicePolicy,DeviceAllow lifeboat").stdout;
     assert_eq!(devices, "DevicePolicy=auto\n");
 
