@@ -39,6 +39,7 @@ verbs! {
     Capture "history capture" [BACKUPS, ETCD],
     Doctor "doctor" [BACKUPS, ETCD],
     Status "status" [BACKUPS],
+    HistoryStatus "history status" [BACKUPS],
     Show "show" [BACKUPS],
     Prune "prune" [BACKUPS],
     Keep "keep" [BACKUPS],
