@@ -19,7 +19,7 @@ pub enum Check {
     RecentHealth,
     /// The next release of etcd will start.
     NextUpgrade,
-    /// The voting members hold the same data.
+    /// The members hold the same data. A learner returns no hash.
     SameData,
 }
 
@@ -52,7 +52,7 @@ impl Check {
             Self::RecentHealth => member.log.is_read,
             Self::NextUpgrade => !lacks_upgrade_facts(member),
             Self::SameData => {
-                member.state().is_some_and(|state| state.is_learner || is_compared(seen, member))
+                member.state().is_some_and(|state| !state.is_learner && is_compared(seen, member))
             }
         }
     }
@@ -93,6 +93,14 @@ mod tests {
         seen.members[0].log.is_read = true;
         let skipped: Vec<_> = list(&seen).into_iter().map(|it| it.skipped.join(" ")).collect();
         assert_eq!(skipped, ["m3", "m1 m2 m3", "m2 m3", "m1 m2 m3", "m1 m2 m3"]);
+    }
+
+    #[test]
+    fn the_data_of_a_learner_is_not_checked() {
+        let mut seen = Observations::healthy(2);
+        seen.states_mut().for_each(|state| state.members[1].is_learner = true);
+        seen.states_mut().last().unwrap().is_learner = true;
+        assert_eq!(list(&seen).pop().unwrap().skipped, ["m2"]);
     }
 
     #[test]

@@ -41,7 +41,7 @@ impl Examination {
     async fn read_hashes(
         &self,
         deadline: Instant,
-    ) -> Result<Vec<(usize, Result<DataHash, String>)>, &'static str> {
+    ) -> Result<Vec<(usize, Result<DataHash, String>)>, String> {
         let states: Vec<_> = self.seen.serving().map(|(_, state)| state).collect();
         let has_alarm = states.iter().any(|state| state.has_alarm("CORRUPT"));
         let revision = if has_alarm {
@@ -49,12 +49,14 @@ impl Examination {
             Revision::UNSET
         } else if states.len() < 2 {
             return Ok(Vec::new());
-        } else if !states.iter().all(|state| state.is_cheap_to_hash) {
-            return Err(
-                "at this size, that blocks writes; run `lifeboat endpoint hashkv --cluster` at a quiet time",
-            );
+        } else if let Some((member, _)) = self.seen.serving().find(|it| !it.1.is_cheap_to_hash) {
+            let flags = member.live.as_ref().map_or("", |live| &live.client_flags);
+            let host = member.host.as_ref().map(|it| format!(" on {it}")).unwrap_or_default();
+            return Err(format!(
+                "at this size, that blocks writes; run `lifeboat endpoint hashkv --cluster {flags}`{host} at a quiet time"
+            ));
         } else if states.iter().any(|state| state.version != states[0].version) {
-            return Err("they run different versions of etcd, whose hashes can differ");
+            return Err("they run different versions of etcd, whose hashes can differ".to_owned());
         } else {
             states.iter().map(|state| state.revision).min().unwrap_or_default()
         };

@@ -26,7 +26,7 @@ fn describe_skipped(diagnosis: &Diagnosis) -> Vec<String> {
     let mut groups = BTreeMap::<_, Vec<_>>::new();
     for result in diagnosis.checks.iter().filter(|it| !it.skipped.is_empty()) {
         let needs = match result.check {
-            Check::SameData => "a hash from each member, with no compaction in between",
+            Check::SameData => "comparable hashes from voting members",
             _ => "root on each host, and etcd's unit, manifest or container",
         };
         groups.entry((result.skipped.join(", "), needs)).or_default().push(result.check.describe());
