@@ -139,6 +139,7 @@ impl From<HistoryError> for DrillError {
             HistoryError::Find(_)
             | HistoryError::NoHistory { .. }
             | HistoryError::NoSuchPoint { .. }
+            | HistoryError::AheadOfHistory(_)
             | HistoryError::Repository(RepositoryError::NoSuchMark { .. }) => DrillCause::NoPoint,
             HistoryError::Repository(_)
             | HistoryError::Codec(_)

@@ -38,6 +38,10 @@ pub enum HistoryError {
     SharedName(SharedName),
     #[error("{0}")]
     SeveralLines(Box<SeveralLines>),
+    #[error(
+        "backup {0} may be of a clone, or the clocks differ: history shows a lower revision after it was taken"
+    )]
+    AheadOfHistory(BackupId),
     #[error("cannot write to {}", dir.display())]
     Spool { dir: PathBuf, source: io::Error },
     #[error("cannot write the replayed database to a temporary file")]
@@ -124,6 +128,11 @@ impl HistoryError {
             Self::SeveralLines(_) => (
                 FailureKind::Refused,
                 advise!("run it again with one of these points; see also `lifeboat status`"),
+            ),
+            Self::AheadOfHistory(id) => (
+                FailureKind::Refused,
+                advise!("choose an earlier revision from `lifeboat history status`, or the point {} if you want that backup")
+                    .about(id.to_string()),
             ),
             Self::SharedName(shared) => (FailureKind::Failed, shared.advice()),
             Self::Spool { .. } | Self::Build(_) => (

@@ -12,7 +12,6 @@
 //! that can read what it writes.
 
 mod base;
-mod block_search;
 pub mod capture;
 mod chain;
 mod changes;
@@ -39,6 +38,7 @@ mod quota;
 mod reader;
 mod replay;
 mod same_past;
+mod segment_search;
 mod state;
 mod stream;
 mod time_doubts;

@@ -167,6 +167,12 @@ impl HistoryAccess {
         if let Some(own) = own.filter(|_| !matches!(point, RestorePoint::Backup(_)))
             && self.is_ahead(own, base).await?
         {
+            // A replay compares its base with history, but nothing checks a backup on its own.
+            if matches!(point, RestorePoint::Latest | RestorePoint::Past(HistoryPoint::Time(_)))
+                && !chosen.replays_changes()
+            {
+                return Err(HistoryError::AheadOfHistory(base.id));
+            }
             doubts.push(format!(
                 "the captured cluster had not yet reached revision {} when backup {} was taken; either the clocks differ, or that backup is of a copy of the cluster",
                 base.etcd.revision, base.id

@@ -58,7 +58,7 @@ impl Feed {
     }
 }
 
-type FetchedSegment = (SegmentName, Vec<Block>, Option<BlockError>);
+pub(crate) type FetchedSegment = (SegmentName, Vec<Block>, Option<BlockError>);
 
 enum Decoded {
     Block(SegmentName, BlockIndex, BlockContent),

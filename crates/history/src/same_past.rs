@@ -8,7 +8,7 @@ use crate::{HistoryAccess, HistoryError};
 use jiff::Timestamp;
 use repository::{
     Manifest,
-    history::{BASE_SKEW_MAX, Block, RevisionRange, Stretch, TimelineHistory},
+    history::{BASE_SKEW_MAX, RevisionRange, Stretch, TimelineHistory},
     listing::ListedBackup,
 };
 use units::Revision;
@@ -61,7 +61,7 @@ impl HistoryAccess {
     }
 
     /// Returns true if the capture confirmed a lower revision as the current one after the backup
-    /// had finished.
+    /// had finished. A damaged segment may have confirmed the revision and time in its name.
     pub(crate) async fn is_ahead(
         &self,
         timeline: &TimelineHistory,
@@ -77,10 +77,14 @@ impl HistoryAccess {
             names.truncate(SEGMENTS_MAX);
             names
         };
-        let confirms_lower = |Block { index, .. }: &Block| {
-            index.revisions().last < revision && is_later(index.caught_up) && index.caught_up <= now
-        };
-        Ok(self.find_block(timeline, select, confirms_lower).await?.is_some())
+        let search = self.search_segments(timeline, select, |(name, blocks, damage)| {
+            let confirmed = blocks.iter().map(|it| (it.index.revisions().last, it.index.caught_up));
+            let named = damage.map(|_| (name.revisions.last, name.until));
+            confirmed
+                .chain(named)
+                .find(|&(last, time)| last < revision && is_later(time) && time <= now)
+        });
+        Ok(search.await?.is_some())
     }
 
     pub(crate) async fn check_base(
@@ -98,7 +102,9 @@ impl HistoryAccess {
         let (reached, passed) = (received(revision), received(revision.saturating_add(1)));
         Ok(if passed.is_some_and(|time| base.started.duration_since(time) > BASE_SKEW_MAX) {
             BaseFit::Contradicted
-        } else if reached.is_some_and(|time| time.duration_since(base.finished) > BASE_SKEW_MAX) {
+        } else if reached.is_some_and(|time| time.duration_since(base.finished) > BASE_SKEW_MAX)
+            || reached.is_none() && self.is_ahead(timeline, base).await?
+        {
             BaseFit::Unconfirmed
         } else {
             BaseFit::Confirmed

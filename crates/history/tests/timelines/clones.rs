@@ -79,3 +79,34 @@ async fn a_failed_request_does_not_change_the_choice() {
     }
     assert!(wrong.is_empty(), "{wrong:#?}");
 }
+
+#[tokio::test]
+async fn damaged_segments_do_not_lead_to_the_clone() {
+    let mut found = Vec::new();
+    for (point, end) in list_cases() {
+        let scene = record_with_clone(end).await;
+        let (repository, cluster) = (&scene.access.repository, &scene.access.cluster);
+        for segment in repository.history(cluster).await.unwrap().timelines.remove(0).segments {
+            fs::write(scene.folder.path().join(segment.name.path(cluster)), "damaged").unwrap();
+        }
+        found.push(choose(&scene, &point).await);
+    }
+    assert!(
+        matches!(found[..], [Ok(None), Ok(Some((100, 112))), Err(HistoryError::Unreadable { .. })]),
+        "{found:?}"
+    );
+}
+
+#[tokio::test]
+async fn a_clone_after_a_gap_is_restored_only_by_name() {
+    let scene = record_with_clone(50).await;
+    let (repository, cluster) = (&scene.access.repository, &scene.access.cluster);
+    let timeline = repository.history(cluster).await.unwrap().timelines[0].start.id;
+    scene.record(timeline, 100..120, 110).await;
+    for point in ["latest".to_owned(), time(47), time(900)] {
+        let found = choose(&scene, &point).await;
+        let Err(HistoryError::AheadOfHistory(id)) = found else { panic!("{point}: {found:?}") };
+        assert_eq!(choose(&scene, &id.to_string()).await.unwrap(), Some((112, 112)));
+    }
+    assert_eq!(choose(&scene, "revision:105").await.unwrap(), Some((100, 105)));
+}

@@ -143,6 +143,7 @@ fn classify_error(error: &HistoryError) -> SourceError {
         HistoryError::Find(_) => "lifeboat list",
         HistoryError::NoHistory { .. }
         | HistoryError::NoSuchPoint { .. }
+        | HistoryError::AheadOfHistory(_)
         | HistoryError::Repository(RepositoryError::NoSuchMark { .. }) => "lifeboat history status",
         HistoryError::Codec(CodecError::NotForUs { .. }) => {
             return Failure { reason: ConditionReason::KeyMissing, ..Failure::caused_by(error) }

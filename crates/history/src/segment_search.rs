@@ -1,20 +1,20 @@
-//! Searches a few segments for a block, while a merge may replace them.
+//! Searches a few segments while a merge may replace them.
 
-use crate::{HistoryAccess, HistoryError};
+use crate::{HistoryAccess, HistoryError, reader::FetchedSegment};
 use repository::{
     RepositoryError,
-    history::{Block, SegmentName, TimelineHistory, VanishedSegments},
+    history::{SegmentName, TimelineHistory, VanishedSegments},
 };
 
 impl HistoryAccess {
-    /// Returns the first matching block in the segments that `select` names. If one of them has
+    /// Returns the first result of `find` in the segments that `select` names. If one of them has
     /// gone, they are selected again from a new listing.
-    pub(crate) async fn find_block(
+    pub(crate) async fn search_segments<T>(
         &self,
         timeline: &TimelineHistory,
         select: impl Fn(&TimelineHistory) -> Vec<SegmentName>,
-        matches: impl Fn(&Block) -> bool,
-    ) -> Result<Option<Block>, HistoryError> {
+        find: impl Fn(FetchedSegment) -> Option<T>,
+    ) -> Result<Option<T>, HistoryError> {
         let (mut names, mut vanished) = (select(timeline).into_iter(), VanishedSegments::default());
         while let Some(name) = names.next() {
             match self.repository.read_segment(&self.cluster, name).await {
@@ -24,8 +24,9 @@ impl HistoryAccess {
                     names = selected.unwrap_or_default().into_iter();
                 }
                 read => {
-                    if let Some(block) = read?.0.into_iter().find(&matches) {
-                        return Ok(Some(block));
+                    let (blocks, damage) = read?;
+                    if let Some(found) = find((name, blocks, damage)) {
+                        return Ok(Some(found));
                     }
                 }
             }
