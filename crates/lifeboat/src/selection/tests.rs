@@ -33,7 +33,7 @@ fn every_suggestion_parses_and_selects_what_its_origin_did() {
                 Replace => &["cluster", "config", "state-dir"],
                 Recover | Plan => &["repo", "cluster", "identity", "state-dir", "no-backups"],
                 Backup | Capture | Doctor => &["repo", "cluster", "config", "endpoints"],
-                Status | Show | Prune | Keep => &["repo", "cluster", "config"],
+                Status | HistoryStatus | Show | Prune | Keep => &["repo", "cluster", "config"],
                 _ => &["repo", "cluster", "config", "identity", "passphrase-file"],
             };
             let selected = select(&line);
