@@ -25,6 +25,8 @@ const FOLDER_ATTEMPTS_MAX: u32 = 100;
 const CLAIM_TRIES: u32 = 200;
 const CLAIM_PAUSE: Duration = Duration::from_millis(50);
 
+const CLAIM_PREFIX: &str = "claim-";
+
 /// How long a file aside must have been left alone before it is removed, where no lock tells whether its writer lives.
 const ABANDONED_AFTER: Duration = Duration::from_secs(3600);
 
@@ -119,7 +121,7 @@ impl FileAside {
         let folder = self.path.parent().expect("it lies in the hidden folder");
         let name = Sha256::digest(target.as_os_str().as_encoded_bytes());
         let name: String = name.iter().map(|byte| format!("{byte:02x}")).collect();
-        NameClaim::take(folder.join(format!("claim-{name}")))
+        NameClaim::take(folder.join(format!("{CLAIM_PREFIX}{name}")))
     }
 }
 
@@ -174,8 +176,13 @@ fn remove_abandoned_files(folder: &Path) {
         let is_of_this_kernel = path.extension().is_none_or(|boot| *boot == **BOOT_ID);
         let is_abandoned = match flock(&file, FlockOperation::NonBlockingLockExclusive) {
             Err(Errno::WOULDBLOCK) => false,
+            // A claim exists before it is locked, and its name is reused once it is released.
+            Ok(()) if entry.file_name().as_encoded_bytes().starts_with(CLAIM_PREFIX.as_bytes()) => {
+                is_left_alone(&file, CLAIM_PAUSE * CLAIM_TRIES)
+                    && fstat(&file).is_ok_and(|it| it.st_nlink > 0)
+            }
             Ok(()) if is_of_this_kernel => true,
-            _ => is_left_alone(&file),
+            _ => is_left_alone(&file, ABANDONED_AFTER),
         };
         if is_abandoned {
             drop(fs::remove_file(path));
@@ -183,9 +190,9 @@ fn remove_abandoned_files(folder: &Path) {
     }
 }
 
-fn is_left_alone(file: &File) -> bool {
+fn is_left_alone(file: &File, period: Duration) -> bool {
     let modified = file.metadata().and_then(|metadata| metadata.modified());
-    modified.is_ok_and(|at| at.elapsed().is_ok_and(|age| age > ABANDONED_AFTER))
+    modified.is_ok_and(|at| at.elapsed().is_ok_and(|age| age > period))
 }
 
 /// Makes a folder and those above it, each synced into the one above. They belong to whom that one belongs.
@@ -230,6 +237,19 @@ mod tests {
         files[1].set_modified(std::time::SystemTime::now() - ABANDONED_AFTER * 2).unwrap();
         remove_abandoned_files(folder.path());
         assert_eq!(paths.map(|path| path.exists()), [false, false, true]);
+    }
+
+    #[test]
+    fn a_claim_that_is_not_locked_yet_is_not_swept() {
+        let folder = tempfile::tempdir().unwrap();
+        let paths = ["claim-new", "claim-dead"].map(|name| folder.path().join(name));
+        let files = paths.each_ref().map(|path| File::create(path).unwrap());
+        let (now, minute) = (std::time::SystemTime::now(), Duration::from_secs(60));
+        // The first stays new, however slowly the test runs.
+        files[0].set_modified(now + minute * 60).unwrap();
+        files[1].set_modified(now - minute).unwrap();
+        remove_abandoned_files(folder.path());
+        assert_eq!(paths.map(|path| path.exists()), [true, false]);
     }
 
     #[test]
