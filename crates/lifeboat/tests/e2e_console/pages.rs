@@ -214,3 +214,19 @@ fn a_mass_deletion_is_reported_and_browsing_leaves_nothing_behind() {
     let changed = after.iter().filter(|it| !before.contains(it)).map(|(_, _, path)| path);
     assert!(after == before, "the repository has changed: {:?}", Vec::from_iter(changed));
 }
+
+#[test]
+fn lines_of_data_are_listed_with_the_points_that_status_prints() {
+    let (mut cluster, site) = Site::start(&[("a", "1"), ("b", "2"), ("c", "3")]);
+    cluster.kill_all();
+    cluster.set_data_aside();
+    cluster.start_all();
+    cluster.put("later", "write");
+    site.run("backup").ok();
+    let status = site.run("status --json").code_is(1).json();
+    let lines = status["clusters"][0]["lines"].as_array().unwrap();
+    let mut parts = vec!["prod has two lines of data", "Lines of data"];
+    parts.extend(lines.iter().map(|line| line["point"].as_str().unwrap()));
+    assert_eq!(parts.len(), 4, "{status}");
+    assert_has(&site.console("").page(PROD), &parts);
+}

@@ -1,7 +1,9 @@
 //! What a schedule reports about a recovery, and objects that come back without their status.
 
 use crate::e2e_operator::{
+    pods::etcd_set,
     schedules::{run_now, schedule},
+    targets::wait_until_told,
     world::{World, backup_of, plain},
 };
 use kube::{
@@ -9,7 +11,7 @@ use kube::{
     api::{Patch, PatchParams, PostParams},
 };
 use operator::{
-    api::{BackupPhase, EtcdBackup, EtcdBackupSchedule},
+    api::{BackupPhase, EtcdBackup, EtcdBackupSchedule, EtcdRestore},
     conditions,
 };
 use serde_json::{Value, json};
@@ -84,4 +86,46 @@ async fn copy_of_a_finished_backup_does_not_run_again() {
     assert_eq!(recreate("once", BackupPhase::Failed).await, None);
     assert_ne!(recreate("another-name", BackupPhase::Succeeded).await, stored);
     assert_eq!(world.manifests("copies").len(), 1);
+}
+
+#[tokio::test]
+async fn restore_takes_the_line_before_a_loss_only_if_its_target_serves_the_later_one() {
+    let world = World::ready().await;
+    let mut cluster = plain(Etcd::V3_6);
+    let _operator = world.start_operator_with("a", &["--image", "lifeboat:1"]);
+    world.store("s3", "outage", json!({})).await;
+    etcd_set(&world).await;
+    let template = backup_of(&cluster.endpoints(), "s3", json!({}));
+    let back_up = async |name| {
+        world.make::<EtcdBackup>(name, template.clone()).await;
+        world.wait_for_phase(name, BackupPhase::Succeeded).await.status.unwrap().revision
+    };
+    cluster.write_sample();
+    let lost = back_up("before").await;
+    cluster.kill_all();
+    cluster.set_data_aside();
+    cluster.start_all();
+    cluster.put("later", "write");
+    back_up("after").await;
+    let restore_into = |endpoint: &str| {
+        json!({
+            "source": { "store": { "name": "s3", "cluster": "prod" } },
+            "target": { "statefulSet": {
+                "name": "etcd",
+                "cluster": { "name": "prod", "endpoints": [endpoint] },
+                "members": [{ "name": "m1", "peerUrls": [cluster.peer_url(0)] }],
+            } },
+        })
+    };
+
+    world.make::<EtcdRestore>("down", restore_into("http://127.0.0.1:1")).await;
+    wait_until_told(&world, "down", "prod has two lines of data").await;
+    world.make::<EtcdRestore>("serving", restore_into(&cluster.endpoints())).await;
+    let has_point = |restore: &EtcdRestore| {
+        restore.status.as_ref().is_some_and(|status| status.revision.is_some())
+    };
+    let status = world.wait_for("serving", "resolved", has_point).await.status.unwrap();
+    assert_eq!(status.revision, lost);
+    let warnings = status.history.unwrap().warnings.concat();
+    assert!(warnings.contains("the restore discards the data that etcd is serving"), "{warnings}");
 }

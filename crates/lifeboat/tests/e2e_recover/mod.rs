@@ -15,6 +15,7 @@ mod k3s;
 mod killed;
 mod kubelet;
 mod left_out;
+mod lines;
 mod lost_hosts;
 mod migration;
 mod new_addresses;

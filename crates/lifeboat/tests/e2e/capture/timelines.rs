@@ -170,3 +170,36 @@ fn emptied_cluster_with_only_leased_keys_needs_no_choice() {
     assert_eq!(said.matches("warning:").count(), 1, "{said}");
     assert!(said.contains("was emptied"), "{said}");
 }
+
+#[test]
+fn member_that_is_forced_into_its_own_cluster_leaves_the_timeline_to_the_others() {
+    let mut cluster = Cluster::builder(Etcd::V3_5).members(3).security(Security::Plain).start();
+    cluster.put("key", "value");
+    let start = |member: usize| {
+        let spool = format!("spool-{member}");
+        std::fs::create_dir(cluster.folder().join(&spool)).unwrap();
+        let flags = format!("--segment-age 1s --spool-dir {spool}");
+        RunningCapture::start_at(&cluster, &cluster.client_url(member), &flags)
+    };
+    let (forced, remaining) = (start(0), start(1));
+    let joint = write_on(&cluster, &remaining, 1, "joint");
+
+    cluster.kill(0);
+    cluster.force_new_cluster(0);
+    let put = |member, key: &str| {
+        let try_put = || cluster.try_etcdctl_at(member, ["put", key, "value"]).code;
+        until("a write", || try_put().filter(|code| *code == 0), String::new);
+    };
+    put(1, "production/1");
+    put(0, "forced/1");
+    put(1, "production/2");
+    forced.wait_for_line("timeline 2");
+    forced.stop();
+    remaining.stop();
+
+    let first = &read_status(&cluster)["timelines"][0];
+    let base = first["stretches"][0]["bases"][0].as_str().unwrap_or_else(|| panic!("{first}"));
+    let point = format!("{base}@{}", joint + 2);
+    let keys = run(&cluster, &format!("inspect ls --at {point}")).ok().stdout;
+    assert!(keys.contains("production/2") && !keys.contains("forced/"), "{keys}");
+}
