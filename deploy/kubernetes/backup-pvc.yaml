@@ -77,8 +77,8 @@ spec:
             - {name: spool, mountPath: /spool}
             - {name: pki, mountPath: /etc/lifeboat/pki, readOnly: true}
             - {name: backups, mountPath: /backups}
-          containers:
-          - name: prune
+          - &step
+            name: prune
             image: lifeboat:latest
             imagePullPolicy: IfNotPresent
             args: [prune, --keep-last=48, --keep-daily=7, --keep-weekly=5]
@@ -94,6 +94,9 @@ spec:
             volumeMounts:
             - {name: spool, mountPath: /spool}
             - {name: backups, mountPath: /backups}
+          containers:
+          # The Job fails unless the cluster is protected, as after etcd has lost its data.
+          - {<<: *step, name: status, args: [status]}
           volumes:
           - name: spool
             emptyDir: {sizeLimit: 10Gi}

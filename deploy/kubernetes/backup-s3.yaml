@@ -68,8 +68,8 @@ spec:
             volumeMounts:
             - {name: spool, mountPath: /spool}
             - {name: pki, mountPath: /etc/lifeboat/pki, readOnly: true}
-          containers:
-          - name: prune
+          - &step
+            name: prune
             image: lifeboat:latest
             imagePullPolicy: IfNotPresent
             args: [prune, --keep-last=48, --keep-daily=7, --keep-weekly=5]
@@ -85,6 +85,9 @@ spec:
               capabilities: {drop: [ALL]}
             volumeMounts:
             - {name: spool, mountPath: /spool}
+          containers:
+          # The Job fails unless the cluster is protected, as after etcd has lost its data.
+          - {<<: *step, name: status, args: [status]}
           volumes:
           - name: spool
             emptyDir: {sizeLimit: 10Gi}

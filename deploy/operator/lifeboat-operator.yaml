@@ -2041,6 +2041,32 @@ spec:
                 description: Problems that need attention, separated by commas, such
                   as `KeyMissing,DrillFailed`.
                 type: string
+              checks:
+                description: The checks behind the `Protected` condition.
+                items:
+                  description: One of the checks that decide whether a cluster is
+                    protected.
+                  properties:
+                    evidenceTime:
+                      description: Time of the latest positive evidence, in whole
+                        minutes.
+                      format: date-time
+                      type: string
+                    name:
+                      description: '`recent`, `readable`, `key`, `files` or `latest`.'
+                      type: string
+                    reason:
+                      description: The evidence, the problem, or why there is neither.
+                      type: string
+                    result:
+                      description: '`passed`, `failed` or `not_checked`.'
+                      type: string
+                  required:
+                  - name
+                  - reason
+                  - result
+                  type: object
+                type: array
               conditions:
                 description: '`Ready`: restorable backups are being stored on schedule.
                   `Protected`: the verdict of `lifeboat status`. `Retained`: retention

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 
-from bench import FILE_BYTES_PER_VALUE_BYTE, LIFEBOAT, TESTBED, say
+from bench import ETCD, FILE_BYTES_PER_VALUE_BYTE, LIFEBOAT, TESTBED, say
 from history_rig import Rig, kill_all, read_cpu_seconds, start_rig
 from measure import Sample, Watcher, median, run
 
@@ -22,6 +22,10 @@ LATENCY_RATE = 300
 CAPTURE_RATE = 5_000
 SMALL_VALUE_BYTES = 16
 STALL_RATE = 50
+DRILL = "a drill"
+STALL_GOALS = {"a backup": "≤ 1.5 ×", "a capture": "≤ 1.5 ×", DRILL: "≤ 1 ×"}
+# As in lifeboat.service.
+SERVICE_PRIORITY = ["nice", "--adjustment=10", "ionice", "--class=2", "--classdata=7"]
 
 # What is measured, the goal, and the result.
 Row = tuple[str, str, str]
@@ -189,12 +193,15 @@ def measure_stall(scale: Scale) -> list[Row]:
             "a backup": lambda: run(backup),
             "a capture": capture,
             "a backup with `--hash-kv full`": lambda: run([*backup, "--hash-kv=full"]),
+            # It restores the backup that precedes it.
+            DRILL: lambda: run([*SERVICE_PRIORITY, LIFEBOAT, "drill", *rig.repository, f"--spool-dir={rig.folder}", f"--etcd={ETCD}/etcd"]),
         }
         runs: dict[str, list[float]] = {title: [] for title in works}
         for _ in range(scale.runs):
             rig.ask_etcd("compact", "--physical", str(rig.read_live_revision()))
             for title, work in works.items():
-                shutil.rmtree(rig.folder / "repository", ignore_errors=True)
+                if title != DRILL:
+                    shutil.rmtree(rig.folder / "repository", ignore_errors=True)
                 runs[title].append(time_longest_put(rig, work))
         size = saved.stat().st_size
     rows: list[Row] = []
@@ -202,7 +209,7 @@ def measure_stall(scale: Scale) -> list[Row]:
     for title, seconds in runs.items():
         longest = statistics.median(seconds)
         result = f"**{longest / theirs:.2f} ×**, {longest * 1000:.0f} ms ({min(seconds) * 1000:.0f}–{max(seconds) * 1000:.0f})"
-        rows.append((f"longest put during {title}, {size / 1e6:,.0f} MB", "≤ 1.5 ×" if title in ("a backup", "a capture") else "", result))
+        rows.append((f"longest put during {title}, {size / 1e6:,.0f} MB", STALL_GOALS.get(title, ""), result))
     return rows
 
 

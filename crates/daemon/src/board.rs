@@ -23,7 +23,9 @@ use repository::{ClusterName, prune::PruneReport};
 use requests::Requests;
 use serde::Serialize;
 use stalls::Stalls;
-use status::{ClusterStatus, Evidence, Expectations, Finding, FindingKind, LastBackup, Severity};
+use status::{
+    Check, ClusterStatus, Evidence, Expectations, Finding, FindingKind, LastBackup, Severity,
+};
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -160,7 +162,7 @@ impl PlaceStatus {
     }
 
     fn record_latest(&mut self, latest: LastBackup) {
-        self.evidence.last_backup = Some(latest);
+        self.evidence.record_backup(latest);
         self.last_success = Some(latest.finished);
         self.backup = Some(latest.name.to_string());
         self.revision = Some(latest.revision);
@@ -173,6 +175,7 @@ pub struct StatusLine {
     cluster: String,
     repository: String,
     protected: Option<bool>,
+    checks: Vec<Check>,
     attention: Vec<Finding>,
     notes: Vec<String>,
     /// Whether a backup or verification outside the schedule is waiting or running.
@@ -552,6 +555,7 @@ impl StatusBoard {
             cluster: place.cluster.clone(),
             repository: place.repository.clone(),
             protected: state.verdict.as_ref().map(|verdict| verdict.protected),
+            checks: state.verdict.iter().flat_map(|verdict| verdict.checks.clone()).collect(),
             attention: state.verdict.iter().flat_map(|verdict| verdict.attention.clone()).collect(),
             notes: state.verdict.iter().flat_map(|verdict| verdict.notes.clone()).collect(),
             requested: state.requests.is_open(),

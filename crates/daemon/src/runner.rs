@@ -72,6 +72,8 @@ pub struct ClusterPlan {
     pub verify: Option<(Schedule, VerifyScope)>,
     /// When restore drills run.
     pub drill: Option<Schedule>,
+    /// Whether a drill that cannot run is skipped without an alarm.
+    pub is_drill_best_effort: bool,
     /// When members are defragmented.
     pub defragment: Option<Schedule>,
     /// Whether to prune after each success.

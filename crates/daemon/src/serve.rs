@@ -514,6 +514,7 @@ fn plan_clusters(settings: &Settings) -> Result<Vec<ClusterPlan>, ScheduleError>
             schedule: cluster.schedule.schedule()?,
             verify,
             drill: cluster.drill.as_ref().map(|it| it.schedule()).transpose()?,
+            is_drill_best_effort: cluster.drill.as_ref().is_some_and(|drill| drill.best_effort),
             defragment: cluster.defragment.as_ref().map(|it| it.schedule()).transpose()?,
             prune: cluster.prune,
             attempts: settings.retries.attempts,

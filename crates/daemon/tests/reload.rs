@@ -174,6 +174,7 @@ impl World {
             schedule: Schedule::new("@daily", "UTC").unwrap(),
             verify: Some((hourly, VerifyScope::Share(7.try_into().unwrap()))),
             drill: Some(Schedule::new("0 9 * * *", "UTC").unwrap()),
+            is_drill_best_effort: false,
             defragment: None,
             prune: false,
             attempts: 1,

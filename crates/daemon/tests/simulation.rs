@@ -241,6 +241,7 @@ fn plan() -> ClusterPlan {
         schedule: Schedule::new("*/5 * * * *", "UTC").unwrap(),
         verify: None,
         drill: None,
+        is_drill_best_effort: false,
         defragment: None,
         prune: false,
         attempts: 1000,

@@ -193,6 +193,7 @@ mod tests {
             cluster: None,
             repository: "r".to_owned(),
             protected: true,
+            checks: Vec::new(),
             restorable_until: Some(RestorablePoint {
                 time,
                 revision: Revision(latest),

@@ -29,7 +29,7 @@ impl DrillError {
         help: impl Into<String>,
     ) -> Self {
         let kind = match cause {
-            DrillCause::DamagedBackup | DrillCause::DataMismatch => FailureKind::Damaged,
+            _ if cause.is_damage() => FailureKind::Damaged,
             DrillCause::Interrupted => FailureKind::Interrupted,
             _ => FailureKind::Failed,
         };

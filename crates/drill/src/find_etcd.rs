@@ -69,6 +69,16 @@ pub(crate) async fn find_etcd(
     Err(DrillError::new(cause, format!("the drill needs {needed}, but found {found}"), help))
 }
 
+/// The binary of an etcd that runs on this host from a directory that a drill does not search. A
+/// service that cannot see other users' processes needs that path.
+pub fn find_unlisted_etcd() -> Option<PathBuf> {
+    let is_listed = |path: &Path| {
+        INSTALL_DIRECTORIES.iter().any(|directory| path == Path::new(directory).join("etcd"))
+    };
+    let mut running = list("/proc").filter_map(|process| binary_of_process(&process));
+    running.find(|path| !is_listed(path) && is_trusted(path))
+}
+
 /// Looks up a bare command name on PATH, as a shell would.
 pub(crate) fn locate(binary: &Path) -> PathBuf {
     let on_path = search_path().into_iter().map(|dir| dir.join(binary)).find(|it| it.is_file());

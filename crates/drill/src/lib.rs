@@ -4,6 +4,7 @@
 //! **Invariant:** the scratch servers are private, and nothing of them outlives the drill.
 
 mod api_server;
+mod best_effort;
 mod damage;
 mod data;
 mod error;
@@ -19,6 +20,7 @@ mod scratch;
 mod sequence;
 
 pub use error::DrillError;
+pub use find_etcd::find_unlisted_etcd;
 pub use recorder::RECOVERY_STEPS;
 
 use codec::Identities;
@@ -76,6 +78,9 @@ pub struct Drill {
     pub scratch_parent: PathBuf,
     /// Whether to leave space there for a backup that starts during the drill.
     pub reserve_backup_space: bool,
+    /// Whether to run only if that is harmless to the host's etcd, and to store a failure only if
+    /// it shows damage.
+    pub is_best_effort: bool,
     /// The etcd binary. By default, one of the cluster's version is looked for on this host.
     pub etcd: Option<PathBuf>,
     /// The API server to start, if any.
@@ -93,7 +98,7 @@ pub struct Drill {
 pub struct DrillOutcome {
     /// What happened.
     pub report: DrillReport,
-    /// The name of the stored report. An interrupted drill is not stored.
+    /// The name of the stored report. An interrupted or skipped drill is not stored.
     pub stored: Option<Result<DrillId, RepositoryError>>,
     /// Why it failed, with the details that the report omits.
     pub error: Option<DrillError>,
@@ -115,7 +120,12 @@ impl Drill {
             report.clone()
         });
         let mut stored = None;
-        if error.as_ref().is_none_or(|error| error.cause() != DrillCause::Interrupted) {
+        let is_stored = match error.as_ref().map(DrillError::cause) {
+            None => true,
+            Some(DrillCause::Interrupted) => false,
+            Some(cause) => !self.is_best_effort || cause.is_damage(),
+        };
+        if is_stored {
             stored = tokio::select! {
                 stored = self.repository.store_drill(&report) => Some(stored),
                 () = stop => None,

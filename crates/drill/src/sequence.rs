@@ -1,7 +1,7 @@
 //! The steps of a drill, in order.
 
 use crate::{
-    Drill, DrillError, api_server, damage, data,
+    Drill, DrillError, api_server, best_effort, damage, data,
     etcd::ScratchEtcd,
     find_etcd::{EtcdBinary, find_etcd},
     included,
@@ -23,6 +23,9 @@ impl Drill {
         scratch: &Arc<Scratch>,
         recorder: &Recorder,
     ) -> Result<(), DrillError> {
+        if self.is_best_effort {
+            best_effort::check_limits(point.chosen.estimate_bytes())?;
+        }
         let not_latest = match self.check_latest(&point.chosen).await {
             Ok(failure) => failure,
             Err(error) => return recorder.fail("fetch", error.into()).await,
@@ -127,10 +130,24 @@ impl Drill {
         if !point.chosen.replays_changes() {
             return point.etcd_version.clone();
         }
-        if find_etcd(self.etcd.as_deref(), point.etcd_version.as_deref(), scratch).await.is_ok() {
+        if self.find_etcd(point.etcd_version.as_deref(), scratch).await.is_ok() {
             return None;
         }
         point.access.scan_point(&point.chosen, 0).await.ok()?.1
+    }
+
+    async fn find_etcd(
+        &self,
+        wanted: Option<&str>,
+        scratch: &Scratch,
+    ) -> Result<EtcdBinary, DrillError> {
+        match find_etcd(self.etcd.as_deref(), wanted, scratch).await {
+            // `init` has recorded that path, and an upgrade may have moved the binary since.
+            Err(_) if self.is_best_effort && self.etcd.is_some() => {
+                find_etcd(None, wanted, scratch).await
+            }
+            found => found,
+        }
     }
 
     async fn choose_etcd(
@@ -143,7 +160,7 @@ impl Drill {
             // Data of an unsupported release is restored for the oldest supported one.
             let oldest = TargetVersion::OLDEST.to_string();
             let needed = wanted.map(|it| TargetVersion::of_release(it).map_or(&*oldest, |_| it));
-            let binary = find_etcd(self.etcd.as_deref(), needed, scratch).await?;
+            let binary = self.find_etcd(needed, scratch).await?;
             recorder.update(|report| report.etcd_version = Some(binary.version.clone()));
             let mut detail = format!("etcd {} at {}", binary.version, binary.path.display());
             match wanted {

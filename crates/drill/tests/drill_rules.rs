@@ -96,6 +96,7 @@ impl Site {
             identities: Arc::new(Identities::none),
             scratch_parent: self.path("spool"),
             reserve_backup_space: false,
+            is_best_effort: false,
             etcd: Some(self.path("etcd")),
             api_server: None,
             keys_kept_elsewhere: None,
@@ -211,6 +212,20 @@ async fn each_failure_has_its_cause_and_step() {
         assert!(step != "find_etcd" || report.steps.len() == 2, "fetched too early: {report:?}");
         let printed = format!("{error} {}", error.private_detail().unwrap_or_default());
         assert!(printed.contains(text), "{setup} {at}: {printed}");
+    }
+}
+
+#[tokio::test]
+async fn best_effort_drill_stores_only_a_failure_that_shows_damage() {
+    for (setup, at, is_stored) in [
+        ("release 3.5.30 'panic: no memory'", "latest", false),
+        ("rm $LATEST/db.zst", BACKUP_16, true),
+    ] {
+        let site = Site::new(setup);
+        let drill = Drill { is_best_effort: true, ..site.prepare(at).await };
+        let outcome = drill.run(future::pending()).await;
+        assert!(outcome.error.is_some(), "{setup}");
+        assert_eq!(outcome.stored.is_some(), is_stored, "{outcome:?}");
     }
 }
 

@@ -99,6 +99,27 @@ impl<L: EncodeLabelSet + Clone + Debug + Eq + Hash + Send + Sync + 'static, S> S
         self.scrape.add(name, help, &family);
     }
 
+    /// Adds two gauges with a series for each check of protection: its result, and the time of its
+    /// evidence.
+    pub fn checks(&mut self, name: &str, read: impl Fn(&S) -> Option<&ClusterStatus>) {
+        let results = Family::<_, Gauge>::default();
+        let times = Family::<_, FloatGauge>::default();
+        for (labels, state) in self.states {
+            for check in read(state).into_iter().flat_map(|verdict| &verdict.checks) {
+                let item = ("check", check.name.name());
+                let result = ("result", check.result.name());
+                results.get_or_create(&(labels.clone(), [item, result])).set(1);
+                if let Some(time) = check.evidence_time {
+                    let seconds = time.as_duration().as_secs_f64();
+                    times.get_or_create(&(labels.clone(), [item])).set(seconds);
+                }
+            }
+        }
+        self.scrape.add(name, "1 for the result of each check of protection", &results);
+        let name = format!("{name}_evidence_timestamp_seconds");
+        self.scrape.add(&name, "Time of the evidence for each check of protection", &times);
+    }
+
     /// Adds a gauge with a series for each finding, whatever its kind.
     pub fn findings(&mut self, name: &str, read: impl Fn(&S) -> Option<&ClusterStatus>) {
         let family = Family::<_, Gauge>::default();

@@ -58,6 +58,10 @@ pub(crate) struct DrillArgs {
     #[arg(long, value_name = "DIR")]
     spool_dir: Option<PathBuf>,
 
+    /// Run as the service's best-effort drill does (internal, for `init`)
+    #[arg(long, hide = true)]
+    best_effort: bool,
+
     #[command(flatten)]
     identities: IdentityArgs,
 
@@ -101,7 +105,7 @@ impl DrillArgs {
             let repository = Repository::open(store).await?;
             let cluster = one_cluster(&repository, self.cluster.as_ref()).await?;
             let configured = config.as_ref().and_then(|config| config.cluster(&cluster));
-            let copy = match configured.filter(|_| self.etcd.is_none()) {
+            let copy = match configured.filter(|_| self.etcd.is_none() && !self.best_effort) {
                 Some(cluster) => copy_container_etcd(cluster, &scratch_parent).await,
                 None => None,
             };
@@ -112,7 +116,8 @@ impl DrillArgs {
                 target: self.at,
                 identities: Arc::new(move || Identities::clone(&identities)),
                 scratch_parent,
-                reserve_backup_space: false,
+                reserve_backup_space: self.best_effort,
+                is_best_effort: self.best_effort,
                 etcd: self.etcd.or(copy.as_ref().map(|it| it.path().join("etcd"))),
                 api_server: (self.kube_apiserver).map(|binary| ApiServerOptions {
                     binary,

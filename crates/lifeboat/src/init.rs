@@ -8,14 +8,15 @@ use crate::{
     context::{CommandContext, block_on},
     interrupt::Interrupt,
     output::{self, Format},
-    report::Failure,
+    report::{Exit, Failure},
 };
+use advice::FailureKind;
 use codec::Recipients;
 use import::ImportSummary;
 use repository::ClusterName;
 use settings::{DEFAULT_FILE, Settings};
-use setup::{Change, KEY_FILE, PolicyRequest, SHEET_FILE, SetupPlan, SetupRequest};
-use status::{StatusOptions, StatusSource, read_status};
+use setup::{Change, FirstDrill, KEY_FILE, PolicyRequest, SHEET_FILE, SetupPlan, SetupRequest};
+use status::{StatusOptions, StatusSource, format_recovery_time, read_status};
 use std::{
     fs::File,
     io,
@@ -30,9 +31,9 @@ use std::{
 ///
 /// Finds etcd, writes /etc/lifeboat/lifeboat.yaml and a key, and starts the
 /// service. Succeeds once the service has taken and verified a backup, then
-/// writes a recovery sheet. Running it again changes nothing. On the cluster's
-/// other hosts, pass the same repository and key; they take the first host's
-/// schedule and retention.
+/// writes a recovery sheet and tests a restore. Running it again changes nothing.
+/// On the cluster's other hosts, pass the same repository and key; they take the
+/// first host's schedule and retention.
 ///
 /// By default, the latest 8, 7 daily, 4 weekly and 6 monthly backups are kept,
 /// and 7 days of history. --time-zone also applies to the schedule.
@@ -103,6 +104,8 @@ struct InitJson<'a> {
     warnings: Vec<String>,
     config: &'a str,
     recovery_sheet: &'a str,
+    /// What the first drill has measured, if it passed.
+    recovery_seconds: Option<f64>,
     #[serde(flatten)]
     import: Option<&'a ImportSummary>,
 }
@@ -114,6 +117,7 @@ impl InitArgs {
         let recovery = crate::recover::RecoveryCheck::run(&Settings::parse(&plan.config)?)?;
         plan.warnings.extend(recovery.warnings().map(setup::SetupWarning::Unrecoverable));
         let mut imported = None;
+        let mut drill = None;
         if !self.dry_run {
             if !self.yes || !crate::quiet::is_quiet() {
                 stderr_line!("{}", self.describe_plan(&request, &plan));
@@ -123,6 +127,9 @@ impl InitArgs {
             recovery.store();
             if plan.save_sheet()? {
                 stderr_line!("warning: the recovery sheet has changed; replace your copies of it");
+            }
+            if plan.has_first_drill() {
+                drill = Some(run_first_drill(&plan));
             }
             if !self.no_service {
                 report_protection(&plan.cluster)?;
@@ -136,6 +143,10 @@ impl InitArgs {
                 warnings: plan.warnings.iter().map(ToString::to_string).collect(),
                 config: &plan.config,
                 recovery_sheet: &plan.sheet,
+                recovery_seconds: match drill {
+                    Some(FirstDrill::Passed(seconds)) => Some(seconds),
+                    _ => None,
+                },
                 import: imported.as_ref(),
             }),
             _ if self.dry_run => self.describe_plan(&request, &plan),
@@ -144,6 +155,11 @@ impl InitArgs {
         })?;
         // Last, so that they do not scroll away.
         print_warnings(&plan);
+        if let Some(FirstDrill::Damaged(damage)) = drill {
+            let message = format!("the service is running, but the first drill failed: {damage}");
+            let help = "check the store and this host's disk, and run `lifeboat verify`";
+            return Err(Failure::new(Exit::from(FailureKind::Damaged), message, help));
+        }
         imported.map_or(Ok(()), ImportSummary::finish)
     }
 
@@ -252,6 +268,22 @@ fn list_steps(plan: &SetupPlan) -> Vec<(String, bool)> {
     steps
 }
 
+fn run_first_drill(plan: &SetupPlan) -> FirstDrill {
+    info_line!("testing a restore on a scratch etcd");
+    let drill = plan.run_first_drill();
+    match &drill {
+        FirstDrill::Passed(seconds) => info_line!(
+            "the drill passed; recovery time of one member: {}; the service repeats it each week",
+            format_recovery_time(*seconds)
+        ),
+        FirstDrill::Skipped(reason) => {
+            info_line!("note: no drill: {}", output::escape_to_one_line(reason));
+        }
+        FirstDrill::Damaged(_) => {}
+    }
+    drill
+}
+
 /// A working service is not enough: the repository may have problems from before the setup.
 fn report_protection(cluster: &ClusterName) -> Result<(), Failure> {
     let settings = Settings::load(Path::new(DEFAULT_FILE))?;
@@ -260,10 +292,7 @@ fn report_protection(cluster: &ClusterName) -> Result<(), Failure> {
     let options = StatusOptions { clusters: vec![cluster.clone()], stale_after: None };
     let report = block_on(async { Ok(read_status(sources.collect(), &options).await) })?;
     if report.protected {
-        info_line!(
-            "{cluster} is protected; check it at any time with `lifeboat status`\n\
-             test a restore with `lifeboat drill`; the config file can also schedule drills\n"
-        );
+        info_line!("{cluster} is protected; check it at any time with `lifeboat status`\n");
     } else {
         stderr_line!(
             "warning: the service is running, but {cluster} is NOT PROTECTED; run `lifeboat status` \

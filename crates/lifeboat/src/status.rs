@@ -1,5 +1,7 @@
 //! `status`: whether each cluster is protected.
 
+mod checks;
+
 use crate::{
     backups::{
         RepositoryArgs, find_settings_file, load_settings, read_cluster_setting, report_waiting,
@@ -47,6 +49,10 @@ pub(crate) struct StatusArgs {
     #[arg(long, value_name = "SPAN")]
     stale_after: Option<Span>,
 
+    /// Also show each check, with its evidence
+    #[arg(long, short = 'v')]
+    verbose: bool,
+
     #[command(flatten)]
     repository: RepositoryArgs,
 }
@@ -82,7 +88,10 @@ impl StatusArgs {
         })?;
 
         let denied = find_denied(&self.repository, &report);
-        let (rows, details) = (render_rows(&report), render_details(&report));
+        let (rows, mut details) = (render_rows(&report), render_details(&report));
+        if self.verbose {
+            details = checks::render(&report) + &details;
+        }
         if context.format == Format::Json {
             output::print_result(&output::to_json_line(&report))?;
         } else if context.has_format_flag || context.format != Format::Simple {
@@ -96,7 +105,8 @@ impl StatusArgs {
         }
         let mut notes = std::collections::BTreeMap::<_, Vec<_>>::new();
         for status in report.clusters.iter().filter(|_| context.format != Format::Json) {
-            for note in &status.notes {
+            let unchecked = checks::note_unchecked(status).filter(|_| !self.verbose);
+            for note in status.notes.iter().cloned().chain(unchecked) {
                 notes
                     .entry(note)
                     .or_default()
@@ -104,7 +114,7 @@ impl StatusArgs {
             }
         }
         for (note, names) in notes {
-            info_line!("note: {}: {}", list_names(names.into_iter()), escape_to_one_line(note));
+            info_line!("note: {}: {}", list_names(names.into_iter()), escape_to_one_line(&note));
         }
         if !report.unconfigured.is_empty() {
             let names = list_names(report.unconfigured.iter().map(|other| other.cluster.as_str()));

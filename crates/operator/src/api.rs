@@ -44,6 +44,7 @@ pub use restore::{
 pub use retention::RetentionSpec;
 pub use schedule::{
     BackupTemplate, EtcdBackupSchedule, EtcdBackupScheduleSpec, EtcdBackupScheduleStatus,
+    ProtectionCheck,
 };
 pub use store::{
     BackupStore, BackupStoreSpec, BackupStoreStatus, SecretKey, StoreCredentials, StoreEncryption,

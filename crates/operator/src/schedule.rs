@@ -12,6 +12,7 @@
 mod apply;
 mod capture;
 mod findings;
+mod first_backup;
 mod ready;
 mod recording;
 mod retention;

@@ -174,6 +174,11 @@ pub enum DrillCause {
 }
 
 impl DrillCause {
+    /// Whether the stored data is at fault, and not the host that ran the drill.
+    pub fn is_damage(self) -> bool {
+        matches!(self, Self::DamagedBackup | Self::DataMismatch)
+    }
+
     /// The cause in a few words.
     pub fn summary(self) -> &'static str {
         match self {

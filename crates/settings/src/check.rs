@@ -157,9 +157,9 @@ impl Problems {
             }
             if let Some(drill) = &cluster.drill {
                 let at = format!("clusters.{}.drill", cluster.name);
-                for (name, file) in
-                    [("etcd", &drill.etcd), ("kube-apiserver", &drill.kube_apiserver)]
-                {
+                // A best-effort drill searches the host if its binary is gone.
+                let etcd = drill.etcd.clone().filter(|_| !drill.best_effort);
+                for (name, file) in [("etcd", &etcd), ("kube-apiserver", &drill.kube_apiserver)] {
                     if let Some(file) = file {
                         self.check_binary(&format!("{at}.{name}"), file);
                     }

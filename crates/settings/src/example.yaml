@@ -42,6 +42,7 @@ clusters:
     # drill:
     #   schedule: "0 5 * * 0"
     #   at: random                 # or latest
+    #   best-effort: true          # skip it without an alarm if it cannot run harmlessly
     #   etcd: /usr/local/bin/etcd  # of the cluster's version
     #   kube-apiserver: /usr/local/bin/kube-apiserver
     include:                       # other files needed for a restore

@@ -307,6 +307,11 @@ pub struct DrillSettings {
     /// The point to restore. Default: `latest`.
     #[serde(default, deserialize_with = "emptied::or_default")]
     pub at: PointChoice,
+    /// Skip a drill without an alarm if it cannot run, if the database exceeds 1 GiB, or if the
+    /// host is short of memory. A missed drill is not run later. `lifeboat init` sets this.
+    /// Default: `false`.
+    #[serde(default, deserialize_with = "emptied::or_default")]
+    pub best_effort: bool,
     /// The etcd binary. Default: one of the cluster's version, found on this host.
     #[serde(default)]
     pub etcd: Option<PathBuf>,
@@ -573,9 +578,12 @@ impl VerifySettings {
 }
 
 impl DrillSettings {
-    /// The times at which drills are due. The latest missed one is run later.
+    /// The times at which drills are due. The latest missed one is run later, unless they are
+    /// best-effort: a daemon often starts during a recovery, when the host is busiest.
     pub fn schedule(&self) -> Result<Schedule, ScheduleError> {
-        Schedule::new(&self.schedule, &default_time_zone())
+        let mut schedule = Schedule::new(&self.schedule, &default_time_zone())?;
+        schedule.catch_up = !self.best_effort;
+        Ok(schedule)
     }
 }
 

@@ -12,6 +12,9 @@ use tokio::time::timeout;
 /// How long a cluster may take to report its version.
 const VERSION_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// How long all tests may take in the service's sandbox.
+const PROBE_TIME_LIMIT: Duration = Duration::from_mins(2);
+
 /// The result of testing a valid config file.
 #[derive(serde::Serialize)]
 pub struct ConfigCheck {
@@ -66,7 +69,7 @@ fn probe_as(service: &Service, file: &Path, offline: bool) -> Result<Vec<Obstacl
     let mut arguments = ["config", "check", "--in-service"].map(OsStr::new).to_vec();
     arguments.extend(offline.then_some(OsStr::new("--offline")));
     arguments.push(file.as_os_str());
-    serde_json::from_slice(&service.run(&arguments)?).map_err(|error| error.to_string())
+    service.run(&arguments, PROBE_TIME_LIMIT)
 }
 
 /// Runs the tests inside the service's sandbox, where an unreadable file is one more obstacle.
@@ -100,7 +103,8 @@ pub async fn probe_inside_service(
 /// Looks for the etcd binaries of scheduled drills, once for each `etcd` setting and version.
 async fn probe_drills(config: &Settings, scope: ProbeScope) -> Vec<Obstacle> {
     let start = |cluster: &ClusterSettings| {
-        let etcd = cluster.drill.as_ref()?.etcd.clone();
+        let drill = cluster.drill.as_ref()?;
+        let etcd = drill.etcd.clone().filter(|path| !drill.best_effort || path.exists());
         let connection = connect_to_cluster(cluster).ok().filter(|_| scope == ProbeScope::Online);
         let version = tokio::spawn(async move {
             let (connector, endpoints) = connection?;

@@ -8,12 +8,16 @@ use std::{collections::BTreeMap, fmt::Write, path::Path};
 /// The port of `http.listen`, unless it is set.
 pub(crate) const DEFAULT_PORT: u16 = 9812;
 
+const WEEKLY_DRILL: &str = "schedule: '0 5 * * 0', best-effort: true";
+
 /// The values of a new config file.
 pub(crate) struct NewConfig<'a> {
     pub(crate) name: &'a ClusterName,
     pub(crate) endpoints: &'a [String],
     pub(crate) connection: &'a ConnectOptions,
     pub(crate) etcd: &'a LocalEtcd,
+    /// The etcd binary, if the service would not find it by itself.
+    pub(crate) drill_etcd: Option<&'a Path>,
     pub(crate) url: &'a str,
     pub(crate) credential_files: BTreeMap<&'static str, String>,
     pub(crate) key: &'a KeyChoice,
@@ -63,10 +67,13 @@ impl NewConfig<'_> {
         lines.push("    repositories: [main]".to_owned());
         lines.push(format!("    schedule: {}", format_schedule(self.policy)));
         lines.push("    verify: '30 3 * * *'".to_owned());
-        lines.push(
-            "    # Weekly restore drill; requires the private key and an etcd binary:".to_owned(),
-        );
-        lines.push("    # drill: {schedule: '0 5 * * 0', at: latest}".to_owned());
+        if self.key.identities.is_empty() {
+            lines.push("    # Weekly restore drill; requires the private key:".to_owned());
+            lines.push(format!("    # drill: {{{WEEKLY_DRILL}}}"));
+        } else {
+            let etcd = self.drill_etcd.map(|binary| format!(", etcd: {}", path(binary)));
+            lines.push(format!("    drill: {{{WEEKLY_DRILL}{}}}", etcd.unwrap_or_default()));
+        }
         if let Some(data_dir) = &self.etcd.data_dir {
             lines.push("    history:".to_owned());
             lines.push(format!("      fill-from: {}", path(data_dir)));
@@ -187,6 +194,7 @@ mod tests {
                     ..Default::default()
                 },
                 etcd: &LocalEtcd { include: vec![odd.into()], ..LocalEtcd::default() },
+                drill_etcd: Some(Path::new(odd)),
                 url: odd,
                 credential_files: BTreeMap::new(),
                 key: &key,
@@ -201,8 +209,8 @@ mod tests {
             assert_eq!((cluster.include[1].to_str(), repository.url.as_str()), (Some(odd), odd));
             assert_eq!(cluster.endpoints, ["https://[::1]:2379"]);
             assert!(cluster.history.is_some() && cluster.verify.is_some() && !cluster.prune);
-            let enabled = Settings::parse(&yaml.replace("# drill:", "drill:")).unwrap();
-            assert!(cluster.drill.is_none() && enabled.clusters[0].drill.is_some());
+            let drill = cluster.drill.as_ref().unwrap();
+            assert!(drill.best_effort && drill.etcd == Some(odd.into()));
             assert_eq!(BackupPolicy::configured(&settings, cluster), policy);
             assert_eq!(settings.http.listen.unwrap().port(), 9813);
         }

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   host ───────────────▶ LocalEtcd ───┐
-//!   cluster ────────────▶ LiveCluster ─┼─▶ config ─▶ Settings ─▶ SetupPlan ─▶ apply ─▶ first_backup
+//!   cluster ────────────▶ LiveCluster ─┼─▶ config ─▶ Settings ─▶ SetupPlan ─▶ apply ─▶ first_backup, first_drill
 //!   join ───────────────▶ cluster name ┘                             └──────▶ sheet
 //! ```
 //!
@@ -22,6 +22,7 @@ mod config;
 mod credentials;
 mod error;
 mod first_backup;
+mod first_drill;
 mod host;
 mod import;
 mod include;
@@ -41,6 +42,7 @@ pub use change::{Change, FileContent};
 pub use check::{ConfigCheck, probe_inside_service};
 pub use credentials::list_store_variables;
 pub use error::SetupError;
+pub use first_drill::FirstDrill;
 pub use import::{ImportOutcome, SnapshotImport};
 pub use plan::{SetupPlan, SetupRequest};
 pub use policy::{BackupPolicy, PolicyRequest};

@@ -165,6 +165,7 @@ impl Draft {
             endpoints: &live.endpoints,
             connection: &connection,
             etcd: &etcd,
+            drill_etcd: drill::find_unlisted_etcd().as_deref(),
             url: &url,
             credential_files: read_credentials(&url).paths(),
             key: &key,

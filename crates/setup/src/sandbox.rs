@@ -2,9 +2,13 @@
 
 use crate::service::{UNIT, has_systemd, systemctl};
 use etcd_launch::{Properties, SystemdUnit};
+use serde::de::DeserializeOwned;
 use std::{
+    io::{self, Read},
     path::Path,
-    process::{Command, Stdio},
+    process::{Child, Command, Output, Stdio},
+    thread::{self, JoinHandle},
+    time::Duration,
 };
 
 /// Prefixes of the settings that control a service's life cycle and output, not its permissions.
@@ -62,25 +66,34 @@ impl Service {
         self.unit.user.as_deref().unwrap_or("root")
     }
 
-    /// Runs the service's program with other arguments, and returns its standard output.
-    pub(super) fn run(&self, arguments: &[&std::ffi::OsStr]) -> Result<Vec<u8>, String> {
+    /// Runs the service's program with other arguments, and returns the JSON that it prints.
+    pub(super) fn run<T: DeserializeOwned>(
+        &self,
+        arguments: &[&std::ffi::OsStr],
+        time_limit: Duration,
+    ) -> Result<T, String> {
         // Another unit would get another user, and take over the service's directories.
         if self.unit.user.is_none()
             && self.unit.settings.iter().any(|(key, _)| key == "DynamicUser")
         {
             return Err("it has DynamicUser= without User=".to_owned());
         }
+        let name = format!("lifeboat-run-{}.service", std::process::id());
         let output = Command::new("systemd-run")
-            .args(["--wait", "--pipe", "--collect", "--quiet"])
-            .args(["--property=RuntimeMaxSec=120", "--property=RuntimeDirectoryPreserve=yes"])
+            .args(["--wait", "--pipe", "--collect", "--quiet", "--unit", &name])
+            .arg(format!("--property=RuntimeMaxSec={}", time_limit.as_secs()))
+            .arg("--property=RuntimeDirectoryPreserve=yes")
             .args(self.properties().iter().map(|(key, value)| format!("--property={key}={value}")))
             .args(["--", &self.program])
             .args(arguments)
             .stdin(Stdio::null())
-            .output()
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()
+            .and_then(|client| wait_for_unit(client, &name))
             .map_err(|error| format!("cannot run systemd-run: {error}"))?;
-        if output.status.success() {
-            return Ok(output.stdout);
+        if let Ok(result) = serde_json::from_slice(&output.stdout) {
+            return Ok(result);
         }
         let stderr = String::from_utf8_lossy(&output.stderr);
         let reason = stderr.lines().next().unwrap_or("see `journalctl -e`");
@@ -112,6 +125,26 @@ impl Service {
         }
         properties
     }
+}
+
+/// Ctrl-C ends only systemd-run. Its unit would keep running, and keep the pipes open.
+fn wait_for_unit(mut client: Child, unit: &str) -> io::Result<Output> {
+    let stdout = read_in_background(client.stdout.take());
+    let stderr = read_in_background(client.stderr.take());
+    let status = client.wait()?;
+    if status.code().is_none() {
+        _ = systemctl(&["stop", unit]);
+    }
+    let stdout = stdout.join().unwrap_or_default();
+    Ok(Output { status, stdout, stderr: stderr.join().unwrap_or_default() })
+}
+
+fn read_in_background(pipe: Option<impl Read + Send + 'static>) -> JoinHandle<Vec<u8>> {
+    thread::spawn(move || {
+        let mut bytes = Vec::new();
+        _ = pipe.map(|mut pipe| pipe.read_to_end(&mut bytes));
+        bytes
+    })
 }
 
 #[cfg(test)]

@@ -1,10 +1,14 @@
 //! Reads what a repository has of a cluster, and reduces it to the evidence for a verdict.
 
 use crate::{
-    BackedUpCluster, DrillFacts, Expectations, Finding, FindingKind, LastBackup, LastDrill,
-    PointSource, RestorablePoint, backups, files, history, history_keys, keys, lines,
+    BackedUpCluster, CheckKind, DrillFacts, Expectations, Finding, FindingKind, LastBackup,
+    LastDrill, PointSource, RestorablePoint, backups,
+    checks::{Observation, Observations},
+    files, history, keys, lines,
+    sample::Sample,
 };
 use advice::Advice;
+use futures::FutureExt;
 use jiff::Timestamp;
 use repository::{
     BackupId, ClusterName, Repository, RepositoryError,
@@ -27,8 +31,8 @@ pub struct ClusterFacts {
     pub catalog: HistoryCatalog,
     /// Its drills.
     pub drills: DrillFacts,
-    /// The latest base, if the history after it is encrypted to other recipients.
-    pub base_with_other_keys: Option<BackupId>,
+    /// What reading some of its data has shown.
+    pub(crate) sample: Sample,
     /// The numbers of two timelines that were recently captured side by side.
     pub concurrent_timelines: Option<[u32; 2]>,
     /// The lines of data that a restore finds, if history contradicts the last backup.
@@ -65,6 +69,20 @@ async fn read_with(
     cluster: &ClusterName,
     now: Timestamp,
 ) -> Result<ClusterFacts, RepositoryError> {
+    match read_once(surveyor, repository, cluster, now).boxed().await? {
+        facts if facts.sample.is_outdated => {
+            read_once(surveyor, repository, cluster, now).boxed().await
+        }
+        facts => Ok(facts),
+    }
+}
+
+async fn read_once(
+    surveyor: Option<&Mutex<HistorySurveyor>>,
+    repository: &Repository,
+    cluster: &ClusterName,
+    now: Timestamp,
+) -> Result<ClusterFacts, RepositoryError> {
     // History is listed last, so that a slow listing of backups does not make it look behind.
     let listing = repository.backups_by_index(cluster).await?;
     let catalog = async {
@@ -78,14 +96,14 @@ async fn read_with(
         listing,
         catalog: catalog?,
         drills,
-        base_with_other_keys: None,
+        sample: Sample::default(),
         concurrent_timelines: None,
         contradiction: None,
     };
-    let base_with_other_keys = history_keys::find_base_with_other_keys(repository, &facts).await;
+    let sample = Sample::read(repository, &facts, now).await;
     let concurrent_timelines = history::find_concurrent_timelines(repository, &facts, now).await;
     let contradiction = lines::find_contradiction(repository, &facts, now).await;
-    Ok(ClusterFacts { base_with_other_keys, concurrent_timelines, contradiction, ..facts })
+    Ok(ClusterFacts { sample, concurrent_timelines, contradiction, ..facts })
 }
 
 /// What a verdict is based on. The default is an empty repository. A process that has created a
@@ -114,6 +132,10 @@ pub struct Evidence {
     pub prune_error: Option<String>,
     /// The loss of data, or the backups between which the revision fell.
     pub fallen: Option<FallenRevision>,
+    /// The evidence for each check. That of recent data is `last_backup`.
+    pub(crate) observed: Observations,
+    /// Whether the last backup or the history after it could not be read.
+    pub(crate) is_unreadable: bool,
     /// The lines of data, if there are several.
     pub(crate) lines: Option<SeveralLines>,
     /// The peer URLs in the latest backup that lists several members.
@@ -159,7 +181,7 @@ fn list_peer_urls(listing: &Listing) -> Vec<String> {
 impl Evidence {
     /// Applies the rules about stored data to facts that were read at `now`.
     pub fn new(facts: &ClusterFacts, expected: &Expectations, now: Timestamp) -> Self {
-        let ClusterFacts { listing, catalog, drills, base_with_other_keys, .. } = facts;
+        let ClusterFacts { listing, catalog, drills, sample, .. } = facts;
         let last = backups::find_last(listing, now);
         // A record that is dated in the future must not hide that verifications have stopped.
         let past = listing.checks.partition_point(|check| !backups::is_future(check.at, now));
@@ -185,7 +207,10 @@ impl Evidence {
         };
         let Some(last) = last else { return evidence };
         evidence.last_decryption = keys::find_last_decryption(facts, &last.manifest);
-        evidence.is_key_checked = last.manifest.encryption.is_none();
+        evidence.observe_sample(sample, now);
+        evidence.observe_key(listing, last, expected, now);
+        evidence.observe_files(listing, last);
+        evidence.observe_latest(now);
         evidence.check_needs(listing, &last.manifest, expected);
         let own = &expected.recipients;
         evidence.has_newer_keys = last.manifest.compare_keys(own) == Some(Ordering::Greater);
@@ -205,7 +230,7 @@ impl Evidence {
         let mismatches = [
             keys::check_rotation(listing, is_superseded, expected),
             keys::check_recipients(listing, last, expected),
-            base_with_other_keys.map(keys::report_history),
+            sample.base_with_other_keys.map(keys::report_history),
         ];
         findings.extend(mismatches.into_iter().flatten().min_by_key(|finding| finding.severity));
         findings.extend(backups::check_keys(listing, &losses, last, now));
@@ -233,6 +258,44 @@ impl Evidence {
         evidence
     }
 
+    fn observe_sample(&mut self, sample: &Sample, now: Timestamp) {
+        let results = || sample.backup.iter().chain(&sample.history);
+        let fault = results().find_map(|result| result.clone().err());
+        self.is_unreadable = fault.is_some();
+        self.findings.extend(fault);
+        let observation = match (&sample.backup, &sample.history) {
+            _ if self.is_unreadable => return,
+            (None, _) => Observation::Unavailable("the last backup is not usable".to_owned()),
+            (Some(_), None) => Observation::Seen("the last backup was opened".to_owned(), now),
+            (Some(_), Some(_)) => {
+                let reason = "the last backup and both ends of its history were opened";
+                Observation::Seen(reason.to_owned(), now)
+            }
+        };
+        self.observed.insert(CheckKind::Readable, observation);
+    }
+
+    fn observe_latest(&mut self, now: Timestamp) {
+        let observation = match (&self.lines, self.latest_point) {
+            (Some(_), _) => Observation::Unavailable("there are several lines of data".to_owned()),
+            (None, None) => Observation::Unavailable("no point can be restored".to_owned()),
+            (None, Some(_)) => Observation::Seen("there is one line of data".to_owned(), now),
+        };
+        self.observed.insert(CheckKind::Latest, observation);
+    }
+
+    /// Records a backup that this process has stored. If it is the first, it is all the evidence
+    /// until the next listing.
+    pub fn record_backup(&mut self, backup: LastBackup) {
+        self.last_backup = Some(backup);
+        if self.observed.is_empty() {
+            let seen = |reason: &str| Observation::Seen(reason.to_owned(), backup.finished);
+            self.observed
+                .insert(CheckKind::Readable, seen("the backup was verified as it was stored"));
+            self.observed.insert(CheckKind::Latest, seen("there is one backup"));
+        }
+    }
+
     /// Records that the repository cannot be read. The earlier evidence and the first error remain.
     pub fn record_error(&mut self, message: String, help: Advice) {
         if !self.has(FindingKind::RepositoryError) {
@@ -257,6 +320,9 @@ fn find_latest_point(
     several: Option<&SeveralLines>,
     now: Timestamp,
 ) -> Option<RestorablePoint> {
+    if matches!(facts.sample.backup, Some(Err(_))) {
+        return None;
+    }
     if let Some(several) = several.filter(|several| !several.needs_no_choice()) {
         let line = several.lines.first()?;
         let is_backup = facts.listing.get(line.backup)?.manifest.started >= line.until;
@@ -270,7 +336,8 @@ fn find_latest_point(
             source: PointSource::Backup,
         }
     });
-    let history = find_latest(stretches).map(|stretch| RestorablePoint {
+    let is_readable = !matches!(facts.sample.history, Some(Err(_)));
+    let history = find_latest(stretches).filter(|_| is_readable).map(|stretch| RestorablePoint {
         time: stretch.until(),
         revision: stretch.revisions.last,
         source: PointSource::History,

@@ -23,7 +23,7 @@ pub struct Expectations {
     pub history: ExpectedHistory,
     /// When verifications are due.
     pub verify: Option<Schedule>,
-    /// When drills are due.
+    /// When drills are due, unless they are best-effort.
     pub drill: Option<Schedule>,
     /// The paths that the last backup must include.
     pub include: Vec<PathBuf>,
@@ -36,6 +36,9 @@ pub struct Expectations {
     pub host: Option<String>,
     /// The public keys that backups must be encrypted to.
     pub recipients: Vec<String>,
+    /// The public keys of the identities, if a restore cannot be given any others. They must then
+    /// decrypt every backup.
+    pub only_keys: Option<Vec<String>>,
     /// The policy that decides alone which backups are deleted, if there is one.
     pub retention: Option<Policy>,
     /// Backups that started up to this time count as this cluster's, wherever they came from.
@@ -59,6 +62,7 @@ impl Expectations {
     pub fn configured(cluster: &ClusterSettings, repository: &RepositorySettings) -> Self {
         let is_history_here = cluster.history_repository() == Some(&repository.name);
         let policy = cluster.retention.as_ref().unwrap_or(&repository.retention);
+        let required_drill = cluster.drill.as_ref().filter(|drill| !drill.best_effort);
         Self {
             schedule: cluster.schedule.schedule().ok(),
             stale_after: cluster.stale_after.map(|span| span.0),
@@ -67,7 +71,7 @@ impl Expectations {
                 None => ExpectedHistory::Disabled,
             },
             verify: cluster.verify.as_ref().and_then(|verify| verify.schedule().ok()),
-            drill: cluster.drill.as_ref().and_then(|drill| drill.schedule().ok()),
+            drill: required_drill.and_then(|drill| drill.schedule().ok()),
             include: cluster.include.clone(),
             discovery_root: cluster.discovers_files().then(|| "/".into()),
             keys_kept_elsewhere: Some(cluster.keys_kept_elsewhere),
@@ -80,6 +84,7 @@ impl Expectations {
             // The size of a backup that is gone is unknown, so a size limit explains any deletion.
             retention: (cluster.prune && policy.has_rule() && policy.max_total_size.is_none())
                 .then(|| policy.clone()),
+            only_keys: None,
             adopted: None,
         }
     }

@@ -1,6 +1,6 @@
 //! Findings about included files, and about what a recovery needs besides the snapshot.
 
-use crate::{Evidence, Expectations, Finding, FindingKind};
+use crate::{CheckKind, Evidence, Expectations, Finding, FindingKind, checks::Observation};
 use advice::advise;
 use repository::{
     Manifest,
@@ -64,6 +64,28 @@ pub(crate) fn quote(paths: &[&PathBuf]) -> String {
 }
 
 impl Evidence {
+    /// Records whose files a recovery would find.
+    pub(crate) fn observe_files(&mut self, listing: &Listing, last: &ListedBackup) {
+        let stored = listing.list_host_files();
+        let oldest = stored.iter().map(|backup| backup.manifest.finished).min();
+        let observation = match oldest {
+            Some(time) => {
+                let hosts = match stored.len() {
+                    1 => "1 host".to_owned(),
+                    several => format!("{several} hosts"),
+                };
+                let members = last.manifest.etcd.members.len();
+                let reason =
+                    format!("the backups include files of {hosts} (etcd members: {members})");
+                Observation::Seen(reason, time)
+            }
+            None => Observation::Unavailable(
+                "no backup includes certificates or configuration files".to_owned(),
+            ),
+        };
+        self.observed.insert(CheckKind::Files, observation);
+    }
+
     /// Reports it if a restore on this host would extract other files than `own`.
     pub(crate) fn check_extracted(&mut self, found: FoundFiles<'_>, own: &Manifest) {
         let (other, own) = (found.extracted.id, own.id);

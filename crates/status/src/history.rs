@@ -3,6 +3,7 @@
 use crate::{
     ClusterFacts, Evidence, Expectations, ExpectedHistory, Finding, FindingKind, Severity,
 };
+use ::history::HistoryAccess;
 use advice::{Advice, Explain, advise};
 use codec::Identities;
 use futures::FutureExt;
@@ -87,14 +88,19 @@ pub(crate) async fn find_concurrent_timelines(
     if facts.catalog.list_overlapping(&facts.listing, now).is_empty() {
         return None;
     }
-    let access = ::history::HistoryAccess {
-        repository: repository.clone(),
-        cluster: facts.listing.cluster.clone(),
-        identities: Identities::none(),
-        spool_dir: PathBuf::new(),
-    };
+    let access = access_without_keys(repository, &facts.listing);
     let found = access.find_concurrent_timelines(&facts.listing, now).boxed().await;
     found.ok().flatten()
+}
+
+/// Access to the indexes of segments, which are not encrypted.
+pub(crate) fn access_without_keys(repository: &Repository, listing: &Listing) -> HistoryAccess {
+    HistoryAccess {
+        repository: repository.clone(),
+        cluster: listing.cluster.clone(),
+        identities: Identities::none(),
+        spool_dir: PathBuf::new(),
+    }
 }
 
 /// Checks that the latest history was written by one cluster.
@@ -116,7 +122,7 @@ pub(crate) fn check_writers(facts: &ClusterFacts) -> Option<Finding> {
     Some(Finding::problem(FindingKind::ClusterNameShared, message, SharedName::advise()))
 }
 
-fn advise_new_base() -> Advice {
+pub(crate) fn advise_new_base() -> Advice {
     advise!("run `lifeboat backup` to create a base, and check the capture's log")
 }
 

@@ -3,7 +3,8 @@
 //! This, `daemon`, `recovery`, `runs` and `sheet` are the only parts of the judgement that read local files.
 
 use crate::{
-    ClusterFacts, Evidence, Expectations, Finding, FindingKind, backups, files, keys, sheet,
+    CheckKind, ClusterFacts, Evidence, Expectations, Finding, FindingKind, backups,
+    checks::Observation, files, keys, sheet,
 };
 use advice::advise;
 use backup::include::{FileSelection, FilesState, discover_files, list_hidden_files};
@@ -41,8 +42,8 @@ impl Evidence {
         let mut evidence = Self::new(facts, expected, now);
         evidence.findings.extend(crate::recovery::check(&cluster.name));
         if let Some(last) = backups::find_last(&facts.listing, now) {
-            evidence.check_identities(last, repository, expected);
-            evidence.check_files(&facts.listing, last, expected);
+            evidence.check_identities((&facts.listing, last), repository, expected, now);
+            evidence.check_files(&facts.listing, last, expected, now);
             evidence.check_other_hosts(&facts.listing, last, cluster, url);
             evidence.findings.extend(check_disk(cluster, url));
             let members = last.manifest.etcd.members.len();
@@ -53,9 +54,10 @@ impl Evidence {
 
     fn check_identities(
         &mut self,
-        last: &ListedBackup,
+        (listing, last): (&Listing, &ListedBackup),
         repository: &RepositorySettings,
         expected: &Expectations,
+        now: Timestamp,
     ) {
         if repository.identities.is_empty()
             || (expected.recipients.is_empty() && last.manifest.encryption.is_none())
@@ -76,7 +78,9 @@ impl Evidence {
                 "the configured identities match none of the configured recipients".to_owned()
             }
             Ok(own) if !keys::needs_other_key(&last.manifest, &own) => {
-                return self.is_key_checked = true;
+                // A restore can be given a key that is kept elsewhere.
+                self.notes.extend(keys::describe_sealed(listing, &own));
+                return self.observe_fitting_key(last, now);
             }
             Ok(_) if self.has(FindingKind::KeyMismatch) => return,
             Ok(_) => format!("the configured identities cannot decrypt backup {}", last.id()),
@@ -123,7 +127,13 @@ impl Evidence {
         });
     }
 
-    fn check_files(&mut self, listing: &Listing, last: &ListedBackup, expected: &Expectations) {
+    fn check_files(
+        &mut self,
+        listing: &Listing,
+        last: &ListedBackup,
+        expected: &Expectations,
+        now: Timestamp,
+    ) {
         let own = files::find_own(listing, last, expected);
         let paths = list_host_paths(&expected.include, expected.discovery_root.as_deref());
         let missing = files::list_missing(own, &paths);
@@ -170,7 +180,15 @@ impl Evidence {
         let mut paths: Vec<_> = stored.paths.iter().map(PathBuf::from).collect();
         paths.retain(|path| !is_absent(path));
         let state = match FilesState::read(&paths) {
-            Ok(state) if state.sha256 == stored.tar.sha256 => return,
+            Ok(state) if state.sha256 == stored.tar.sha256 => {
+                if let Some(Observation::Seen(reason, time)) =
+                    self.observed.get_mut(&CheckKind::Files)
+                {
+                    reason.push_str("; this host's are unchanged");
+                    *time = now;
+                }
+                return;
+            }
             Ok(state) => state,
             Err(error) => {
                 return self.notes.push(format!(

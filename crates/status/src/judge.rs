@@ -1,8 +1,10 @@
 //! Judges one cluster in one repository.
 
 use crate::{
-    ClusterStatus, Evidence, Expectations, Finding, FindingKind, PointSource, RestorablePoint,
-    Severity, backups, drills, history, lines,
+    Check, CheckKind, ClusterStatus, Evidence, Expectations, Finding, FindingKind, PointSource,
+    RestorablePoint, Severity, backups,
+    checks::{Observation, Observations},
+    drills, history, lines,
 };
 use advice::{Selection, advise};
 use jiff::{SignedDuration, Timestamp};
@@ -21,11 +23,39 @@ pub fn judge(
     expected: &Expectations,
     now: Timestamp,
 ) -> ClusterStatus {
+    let mut attention = list_findings(evidence, expected, now);
+    let restorable_until = find_restorable_point(evidence, &attention);
+    let checks = list_checks(evidence, restorable_until, &mut attention);
+    let selection = Selection::default().with("cluster", [cluster.as_str()]);
+    attention.iter_mut().for_each(|finding| finding.help = finding.help.selecting(&selection));
+    let mut notes = evidence.notes.clone();
+    if evidence.last_backup.is_some() && !evidence.is_key_checked {
+        notes.push(match evidence.last_decryption {
+            Some(time) => format!("a recovery needs the private key; a backup was last decrypted {}", ago(time, now)),
+            None => "a recovery needs the private key; no verification or drill has decrypted a backup with it".to_owned(),
+        });
+    }
+    ClusterStatus {
+        restorable_until,
+        last_backup: evidence.last_backup,
+        last_verification: evidence.last_verification,
+        last_drill: evidence.last_passed_drill,
+        drill: evidence.drill,
+        last_decryption: evidence.last_decryption,
+        notes,
+        lines: evidence.lines.as_ref().map(SeveralLines::to_rows).unwrap_or_default(),
+        fallen: evidence.fallen.clone(),
+        peer_urls: evidence.peer_urls.clone(),
+        backed_up: evidence.backed_up.clone(),
+        ..ClusterStatus::new(Some(cluster.clone()), repository, checks, attention)
+    }
+}
+
+/// The findings about stored data, and those that time has caused since it was listed.
+fn list_findings(evidence: &Evidence, expected: &Expectations, now: Timestamp) -> Vec<Finding> {
     let mut attention = evidence.findings.clone();
-    // An annotation of the operator can settle lines that the repository still shows.
-    let several = evidence.lines.as_ref().filter(|_| attention.iter().any(Finding::is_about_lines));
-    if let Some(several) = several {
-        lines::add_headline(&mut attention, several);
+    if let Some(several) = &evidence.lines {
+        lines::report_lines(&mut attention, several);
     }
     if let Some(last) = evidence.last_backup {
         let since = evidence.since.unwrap_or(last.finished);
@@ -39,7 +69,10 @@ pub fn judge(
         if let Some(schedule) = &expected.drill {
             attention.extend(drills::check_age(evidence, schedule, since, now));
         }
-    } else if attention.is_empty() {
+    } else if !evidence.has(FindingKind::RepositoryError)
+        && !evidence.has(FindingKind::BackupDamaged)
+    {
+        // With either of those, there may be a backup that could not be read.
         attention.push(backups::report_no_backup("the repository has no backup of this cluster"));
     }
     if let Some(error) = &evidence.prune_error {
@@ -47,44 +80,56 @@ pub fn judge(
         let message = format!("retention is not applied, because pruning keeps failing: {error}");
         attention.push(Finding::warning(FindingKind::PruneFailing, message, help));
     }
-    let mut notes = evidence.notes.clone();
-    if evidence.last_backup.is_some() && !evidence.is_key_checked {
-        notes.push(match evidence.last_decryption {
-            Some(time) => format!("a recovery needs the private key; a backup was last decrypted {}", ago(time, now)),
-            None => "a recovery needs the private key; no verification or drill has decrypted a backup with it".to_owned(),
-        });
-    }
+    attention
+}
+
+fn find_restorable_point(evidence: &Evidence, attention: &[Finding]) -> Option<RestorablePoint> {
     // After a fall or damage, `latest` restores earlier data than the capture records.
     let is_cut_off = attention.iter().any(|finding| {
         finding.severity == Severity::Problem
             && matches!(finding.kind, FindingKind::RevisionFell | FindingKind::HistoryDamaged)
     });
-    let captured = evidence.capture.latest.filter(|_| !is_cut_off);
+    let captured = evidence.capture.latest.filter(|_| !is_cut_off && !evidence.is_unreadable);
     let captured = captured.map(|latest| RestorablePoint {
         time: latest.time,
         revision: latest.revision,
         source: PointSource::History,
     });
-    let selection = Selection::default().with("cluster", [cluster.as_str()]);
-    attention.iter_mut().for_each(|finding| finding.help = finding.help.selecting(&selection));
-    ClusterStatus {
-        restorable_until: evidence
-            .latest_point
-            .into_iter()
-            .chain(captured)
-            .max_by_key(|it| it.time),
-        last_backup: evidence.last_backup,
-        last_verification: evidence.last_verification,
-        last_drill: evidence.last_passed_drill,
-        drill: evidence.drill,
-        last_decryption: evidence.last_decryption,
-        notes,
-        lines: several.map(SeveralLines::to_rows).unwrap_or_default(),
-        fallen: evidence.fallen.clone(),
-        peer_urls: evidence.peer_urls.clone(),
-        backed_up: evidence.backed_up.clone(),
-        ..ClusterStatus::new(Some(cluster.clone()), repository, attention)
+    evidence.latest_point.into_iter().chain(captured).max_by_key(|point| point.time)
+}
+
+/// Evaluates the checks. If only missing evidence is against the cluster, adds a finding that says
+/// so, because exit codes, hooks and alerts follow from findings.
+fn list_checks(
+    evidence: &Evidence,
+    restorable_until: Option<RestorablePoint>,
+    attention: &mut Vec<Finding>,
+) -> Vec<Check> {
+    let mut observed = Observations::new();
+    let mut absent = "there is no backup";
+    if let Some(last) = evidence.last_backup {
+        observed.clone_from(&evidence.observed);
+        absent = "there is no evidence yet";
+        let recent = match restorable_until.filter(|point| point.source == PointSource::History) {
+            Some(point) => {
+                let reason = format!("backup {}, and history after it", last.name);
+                Observation::Seen(reason, point.time.max(last.finished))
+            }
+            None => Observation::Seen(format!("backup {}", last.name), last.finished),
+        };
+        observed.insert(CheckKind::Recent, recent);
+    } else if evidence.has(FindingKind::RepositoryError) {
+        absent = "the repository was not read";
     }
+    let checks = Check::list(&observed, attention, absent);
+    let has_problem = attention.iter().any(|finding| finding.severity == Severity::Problem);
+    if let Some(open) = checks.iter().find(|check| !check.is_sufficient()).filter(|_| !has_problem)
+    {
+        let message = format!("nothing shows that {}: {}", open.name.title(), open.reason);
+        let help = advise!("run `lifeboat backup`, and then `lifeboat verify`");
+        attention.push(Finding::problem(FindingKind::BackupUnverified, message, help));
+    }
+    checks
 }
 
 /// Whether two runs were due after `last`. One missed run is tolerated.

@@ -1,6 +1,8 @@
 //! Findings about the age keys that backups are encrypted to.
 
-use crate::{ClusterFacts, Expectations, Finding, FindingKind};
+use crate::{
+    CheckKind, ClusterFacts, Evidence, Expectations, Finding, FindingKind, checks::Observation,
+};
 use advice::{Advice, advise};
 use jiff::Timestamp;
 use repository::{
@@ -15,6 +17,68 @@ pub(crate) fn needs_other_key(backup: &Manifest, keys: &[String]) -> bool {
 
 fn is_for(backup: &Manifest, keys: &[String]) -> bool {
     backup.encryption.iter().flat_map(|it| &it.recipients).any(|key| keys.contains(key))
+}
+
+impl Evidence {
+    /// Records what the repository shows of the key, and checks the keys that the expectations have.
+    pub(crate) fn observe_key(
+        &mut self,
+        listing: &Listing,
+        last: &ListedBackup,
+        expected: &Expectations,
+        now: Timestamp,
+    ) {
+        self.is_key_checked = last.manifest.encryption.is_none();
+        let observation = match self.last_decryption {
+            _ if self.is_key_checked => Observation::Seen(
+                "the last backup is not encrypted".to_owned(),
+                last.manifest.finished,
+            ),
+            Some(time) => {
+                Observation::Seen("a verification or drill has decrypted a backup".to_owned(), time)
+            }
+            None => Observation::Unavailable(
+                "the private key is not here, and no verification or drill has used it".to_owned(),
+            ),
+        };
+        self.observed.insert(CheckKind::Key, observation);
+        let Some(keys) = &expected.only_keys else { return };
+        match describe_sealed(listing, keys) {
+            None => self.observe_fitting_key(last, now),
+            Some(message) => self.findings.push(Finding::problem(
+                FindingKind::KeyMissing,
+                message,
+                advise!(
+                    "add the missing private key to the identities, or re-encrypt those backups with it (`lifeboat rekey --all`); if it is lost, prune them"
+                ),
+            )),
+        }
+    }
+
+    /// Records that a private key on this side decrypts the last backup.
+    pub(crate) fn observe_fitting_key(&mut self, last: &ListedBackup, now: Timestamp) {
+        self.is_key_checked = true;
+        if last.manifest.encryption.is_some() {
+            let reason = "the configured private key matches the last backup".to_owned();
+            self.observed.insert(CheckKind::Key, Observation::Seen(reason, now));
+        }
+    }
+}
+
+/// Describes the usable backups that none of these keys decrypts, if there are any.
+pub(crate) fn describe_sealed(listing: &Listing, keys: &[String]) -> Option<String> {
+    let usable = listing.backups.iter().filter(|backup| backup.unfit_reason().is_none());
+    let is_sealed = |backup: &&ListedBackup| {
+        backup.manifest.encryption.is_some() && !is_for(&backup.manifest, keys)
+    };
+    let latest = &usable.clone().find(is_sealed)?.manifest;
+    Some(format!(
+        "the configured private keys cannot decrypt {} of {} backups; the latest of those, {}, is encrypted to {}",
+        usable.clone().filter(is_sealed).count(),
+        usable.count(),
+        latest.id,
+        latest.encryption.as_ref()?.recipients.join(", "),
+    ))
 }
 
 /// The recovery sheet names the configured recipients, so their keys must decrypt the last backup

@@ -9,23 +9,26 @@
 //! `lifeboat status` and the console read and judge once. The daemon and the operator keep the
 //! [`Evidence`], which is small, and judge it again as time passes without a store request.
 //!
-//! To add a finding, add a [`FindingKind`] and its rule: in [`Evidence::new`] if it follows from
-//! stored data, in [`Evidence::on_this_host`] if it needs local files, or in [`judge()`] if time
-//! alone can cause it. Front ends render every kind by its name, so it reaches
-//! metrics, alerts, hooks and conditions without further code.
+//! The verdict is a list of [`Check`]s. Each needs positive evidence, and fails on a problem.
 //!
+//! To add a finding, add a [`FindingKind`], the check that it belongs to, and its rule: in
+//! [`Evidence::new`] if it follows from stored data, in [`Evidence::on_this_host`] if it needs local
+//! files, or in [`judge()`] if time alone can cause it. Front ends render every kind by its name,
+//! so it reaches metrics, alerts, hooks and conditions without further code.
+//!
+//! **Invariant:** neither removing evidence nor adding a finding improves the verdict.
 //! **Invariant:** it writes nothing, decrypts nothing and does not contact etcd.
 //! **Invariant:** except for `daemon`, `host`, `recovery`, `runs` and `sheet`, the judgement is a pure function of the facts, the
 //! expectations and the time.
 
 mod backups;
+mod checks;
 mod daemon;
 mod drills;
 mod evidence;
 mod expectations;
 mod files;
 mod history;
-mod history_keys;
 mod host;
 mod judge;
 mod keys;
@@ -34,11 +37,13 @@ mod read;
 mod recovery;
 mod report;
 mod runs;
+mod sample;
 mod sheet;
 
 #[cfg(test)]
 mod tests;
 
+pub use checks::{Check, CheckKind, CheckResult};
 pub use daemon::{VERSION_THREAD, find_outdated_daemon};
 pub use drills::{DrillFacts, format_recovery_time};
 pub use evidence::{ClusterFacts, Evidence, FactsReader, LiveCapture, read_facts};

@@ -1,8 +1,7 @@
 //! Findings about several lines of data.
 
-use crate::{ClusterFacts, Finding, FindingKind};
-use ::history::{HistoryAccess, RestorePoint};
-use codec::Identities;
+use crate::{ClusterFacts, Finding, FindingKind, Severity, history::access_without_keys};
+use ::history::RestorePoint;
 use futures::FutureExt;
 use jiff::Timestamp;
 use repository::{
@@ -10,7 +9,6 @@ use repository::{
     history::BASE_SKEW_MAX,
     lineage::{Losses, SeveralLines, SharedName},
 };
-use std::path::PathBuf;
 
 /// Asks the code that selects a point, but only if history has continued below the revision of the
 /// last backup. A segment that cannot be read shows nothing.
@@ -25,12 +23,7 @@ pub(crate) async fn find_contradiction(
     if !has_continued || end.revisions.last >= last.etcd.revision {
         return None;
     }
-    let access = HistoryAccess {
-        repository: repository.clone(),
-        cluster: listing.cluster.clone(),
-        identities: Identities::none(),
-        spool_dir: PathBuf::new(),
-    };
+    let access = access_without_keys(repository, listing);
     let chosen = access.choose_point(&RestorePoint::Latest, now, &|_| {}).boxed().await.ok()?;
     chosen.several_lines.map(|several| *several)
 }
@@ -48,8 +41,21 @@ pub(crate) fn check_copies(facts: &ClusterFacts, losses: &Losses) -> Option<Find
     Some(Finding::problem(FindingKind::ClusterNameShared, message, SharedName::advise()))
 }
 
-/// Starts each finding that has caused the lines with the same sentence.
-pub(crate) fn add_headline(findings: &mut [Finding], several: &SeveralLines) {
+/// Starts each finding that has caused the lines with the same sentence. If a restore of `latest`
+/// would ask, that is a problem, whatever the cause.
+pub(crate) fn report_lines(findings: &mut Vec<Finding>, several: &SeveralLines) {
+    let has_problem =
+        findings.iter().any(|found| found.is_about_lines() && found.severity == Severity::Problem);
+    if !has_problem && !several.needs_no_choice() {
+        match findings.iter_mut().find(|finding| finding.is_about_lines()) {
+            Some(warning) => warning.severity = Severity::Problem,
+            None => findings.push(Finding::problem(
+                FindingKind::ClusterNameShared,
+                "a restore must name its point",
+                SharedName::advise(),
+            )),
+        }
+    }
     for finding in findings.iter_mut().filter(|finding| finding.is_about_lines()) {
         finding.message = format!("{}: {}", several.headline(), finding.message);
     }

@@ -98,6 +98,15 @@ impl StatusSource {
 
     /// Judges one of its clusters. `stale_after` overrides the age at which a backup is stale.
     pub fn judge(&self, facts: &ClusterFacts, stale_after: Option<Duration>) -> ClusterStatus {
+        self.judge_with(facts, stale_after, None)
+    }
+
+    fn judge_with(
+        &self,
+        facts: &ClusterFacts,
+        stale_after: Option<Duration>,
+        further: Option<Finding>,
+    ) -> ClusterStatus {
         let (cluster, now) = (&facts.listing.cluster, Timestamp::now());
         let configured =
             self.configured.iter().find(|it| it.name == *cluster).zip(self.settings.as_ref());
@@ -114,6 +123,7 @@ impl StatusSource {
         };
         let data_dir = configured.and_then(|(cluster, _)| cluster.local_data_dir());
         evidence.findings.extend(crate::find_unfinished_run(Some(cluster.as_str()), data_dir));
+        evidence.findings.extend(further);
         judge(cluster, &self.name, &evidence, &expected, now)
     }
 
@@ -169,7 +179,7 @@ impl StatusReader<'_> {
         if is_filtered && names.is_empty() {
             return (Vec::new(), Vec::new());
         }
-        let entry = |cluster, finding| ClusterStatus::new(cluster, &source.name, vec![finding]);
+        let entry = |cluster, finding| ClusterStatus::of_finding(cluster, &source.name, finding);
         let (repository, mut stored) = match source.open().await {
             Ok(opened) => opened,
             Err(finding) if !names.is_empty() => {
@@ -224,8 +234,8 @@ impl StatusReader<'_> {
         let facts = match read_facts(repository, name).await {
             Ok(facts) => facts,
             Err(error) => {
-                let attention = vec![report_error(error)];
-                return Some(ClusterStatus::new(Some(name.clone()), &source.name, attention));
+                let finding = report_error(error);
+                return Some(ClusterStatus::of_finding(Some(name.clone()), &source.name, finding));
             }
         };
         if is_discovered
@@ -237,17 +247,16 @@ impl StatusReader<'_> {
         {
             return None;
         }
-        let mut status = source.judge(&facts, self.options.stale_after);
         // No backup can be taken while the lease is invalid, so the daemon reports that too.
+        let mut invalid_lease = None;
         if !is_discovered
             && let Err(error @ LeaseError::Malformed { .. }) =
                 read_current_claim(repository.store(), name).await
         {
             let kind = FindingKind::RepositoryError;
-            status.attention.insert(0, Finding::problem(kind, one_line(&error), error.advice()));
-            status.protected = false;
+            invalid_lease = Some(Finding::problem(kind, one_line(&error), error.advice()));
         }
-        Some(status)
+        Some(source.judge_with(&facts, self.options.stale_after, invalid_lease))
     }
 }
 

@@ -1,5 +1,6 @@
 //! The report, as the command line and other front ends receive it.
 
+use crate::{Check, checks::Observations};
 use advice::{Advice, FailureKind};
 use jiff::Timestamp;
 use repository::{
@@ -32,8 +33,10 @@ pub struct ClusterStatus {
     pub cluster: Option<ClusterName>,
     /// The repository's name in the configuration, or else its URL.
     pub repository: String,
-    /// Whether no finding is a problem.
+    /// Whether every check has passed. Those of the key and the files may also be unchecked.
     pub protected: bool,
+    /// The checks behind that verdict. An entry about a whole repository has none.
+    pub checks: Vec<Check>,
     /// The latest point that can be restored.
     pub restorable_until: Option<RestorablePoint>,
     /// The backup that finished last, whatever its state.
@@ -190,6 +193,7 @@ pub enum Severity {
 /// What a finding is about. Variant names are public: in snake case in JSON, metrics and hooks, and
 /// unchanged in Kubernetes conditions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, IntoStaticStr)]
+#[cfg_attr(test, derive(strum::VariantArray))]
 #[serde(rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
 pub enum FindingKind {
@@ -296,17 +300,37 @@ impl ClusterStatus {
         self.attention.iter().find(|finding| finding.kind == kind)
     }
 
-    /// An entry that has only findings.
+    /// An entry for a repository that was not read, or that has no cluster.
+    pub(crate) fn of_finding(
+        cluster: Option<ClusterName>,
+        repository: &str,
+        found: Finding,
+    ) -> Self {
+        let attention = vec![found];
+        let checks = Check::list(&Observations::new(), &attention, "the repository was not read");
+        match cluster {
+            Some(_) => Self::new(cluster, repository, checks, attention),
+            // A repository that no cluster uses cannot leave one unprotected.
+            None => Self {
+                protected: attention[0].severity == Severity::Warning,
+                ..Self::new(cluster, repository, Vec::new(), attention)
+            },
+        }
+    }
+
+    /// An entry that has only its verdict.
     pub(crate) fn new(
         cluster: Option<ClusterName>,
         repository: &str,
+        checks: Vec<Check>,
         mut attention: Vec<Finding>,
     ) -> Self {
         attention.sort_by_key(|finding| (finding.severity, finding.kind));
         Self {
             cluster,
             repository: repository.to_owned(),
-            protected: attention.iter().all(|finding| finding.severity == Severity::Warning),
+            protected: checks.iter().all(Check::is_sufficient),
+            checks,
             restorable_until: None,
             last_backup: None,
             last_verification: None,

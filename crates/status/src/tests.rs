@@ -2,18 +2,23 @@
 //! before noon.
 
 mod recovery;
+mod verdict;
 
 use crate::*;
 use advice::FailureKind;
+use codec::Encoding;
 use jiff::{SignedDuration, Timestamp};
 use repository::{
     BackupId, Repository,
     checks::CheckRecord,
     drills::{DrillCause, DrillFailure, DrillPoint, DrillReport},
-    history::{DatedRevision, TimelineId, TimelineStart},
+    history::{
+        AuthState, Block, BlockIndex, DatedRevision, SegmentName, TimelineId, TimelineStart,
+    },
 };
 use serde_json::json;
 use settings::Settings;
+use std::path::PathBuf;
 use stores::{Store, WhileWaiting};
 
 const HOUR: i64 = 60;
@@ -75,10 +80,27 @@ impl Stored {
         start.id
     }
 
-    fn segment(&self, timeline: TimelineId, [after, last]: [u64; 2], ages: [i64; 2]) {
-        let [from, until] = ages.map(|age| before(age).strftime("%Y%m%dT%H%M%S%.6fZ"));
-        let name = format!("{:020}-{last:020}-{from}-{until}-{:016x}.log", after + 1, 0);
-        self.write(&format!("history/{timeline}/{name}"), "x");
+    /// Returns the segment's path.
+    fn segment(&self, timeline: TimelineId, [after, last]: [u64; 2], ages: [i64; 2]) -> PathBuf {
+        let [from, until] = ages.map(before);
+        let seal = |count: u64, until| {
+            let index = BlockIndex {
+                timeline,
+                after: units::Revision(after.cast_signed()),
+                times: (0..count).map(|_| until).collect(),
+                until,
+                caught_up: until,
+                fingerprint: 0,
+                auth: AuthState::default(),
+            };
+            Block::seal(&index, &[], &Encoding::default()).unwrap()
+        };
+        let blocks = [seal(0, from), seal(last - after, until)];
+        let name = SegmentName::of_blocks(&blocks).unwrap();
+        let path = self.root.path().join(name.path(&"prod".parse().unwrap()));
+        std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+        std::fs::write(&path, Block::concat(&blocks)).unwrap();
+        path
     }
 
     async fn verified(&self, id: BackupId, age: i64) {
@@ -455,7 +477,7 @@ async fn a_missing_segment_that_a_verification_found_is_a_problem_until_it_is_cu
         stored.repository.record_check(&"prod".parse().unwrap(), &record).await.unwrap();
         assert_eq!(stored.findings(HISTORY).await, ["history_damaged"]);
         match is_filled {
-            true => stored.segment(timeline, [20, 30], [1, 1]),
+            true => _ = stored.segment(timeline, [20, 30], [1, 1]),
             false => _ = stored.backup(40, 0),
         }
         assert!(stored.status(HISTORY).await.protected, "{is_filled}");
@@ -510,7 +532,7 @@ async fn a_revision_below_recorded_history_is_a_problem_until_it_is_acknowledged
                 let prod = "prod".parse().unwrap();
                 stored.repository.note_began_anew(&prod, base, None, before(0)).await.unwrap();
             }
-            "record" => stored.segment(timeline, [18, 100], [1, 0]),
+            "record" => _ = stored.segment(timeline, [18, 100], [1, 0]),
             _ => _ = stored.backup(100, 0),
         }
         assert_eq!(stored.findings(HISTORY).await.is_empty(), remedy == "acknowledge", "{remedy}");

@@ -112,6 +112,14 @@ pub trait StoreBackend: Send + Sync + 'static {
     fn cancel_uploads(&self) {}
     /// All bytes of a small object; [`StoreError::TooLarge`] if it has more than `bytes_max`.
     async fn read(&self, path: &str, bytes_max: u64) -> Result<Bytes, StoreError>;
+    /// Fails if a read of this non-empty object would be refused, as for a missing permission, a
+    /// disabled KMS key or an archived object. It transfers next to nothing.
+    async fn check_readable(&self, path: &str) -> Result<(), StoreError> {
+        match self.read(path, 0).await {
+            Ok(_) | Err(StoreError::TooLarge { .. }) => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
     /// An object from its beginning, piece by piece; goes on by itself where a connection broke.
     async fn reader(
         &self,

@@ -226,6 +226,11 @@ impl StoreBackend for BucketStore {
         self.with_deadline(at.clone(), self.shared.read(at, bytes_max)).await
     }
 
+    async fn check_readable(&self, path: &str) -> Result<(), StoreError> {
+        let at = self.shared.at(StoreOperation::Read, path);
+        self.with_deadline(at.clone(), self.shared.read_piece(&at, 0, 1)).await.map(drop)
+    }
+
     async fn reader(
         &self,
         path: &str,

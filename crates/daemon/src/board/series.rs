@@ -26,7 +26,8 @@ impl StatusBoard {
 
 fn add_verdict(each: &mut Places<'_>) {
     each.findings("finding", |it| it.verdict.as_ref());
-    each.gauge("protected", "1 if no finding is a problem", |it| {
+    each.checks("protection_check", |place| place.verdict.as_ref());
+    each.gauge("protected", "1 if the checks of protection have passed", |it| {
         Some(it.verdict.as_ref()?.protected)
     });
     each.gauge("backup_stale", "1 if a successful backup is overdue", |it| Some(it.stale));

@@ -84,6 +84,12 @@ impl ClusterRunner {
             }
             _ => return tracing::info!(%cluster, repository, "drill abandoned"),
         };
+        if let Some(DrillFailure { cause, message, help }) = &failure
+            && self.plan.is_drill_best_effort
+            && !cause.is_damage()
+        {
+            return tracing::info!(%cluster, repository, help, "drill skipped: {message}");
+        }
         let cause = failure.as_ref().map(|failure| failure.cause);
         board.record_drill(
             cluster,

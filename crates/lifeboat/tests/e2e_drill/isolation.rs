@@ -87,6 +87,7 @@ fn a_dropped_drill_cleans_up() {
         identities: Arc::new(codec::Identities::none),
         scratch_parent: site.path("spool"),
         reserve_backup_space: false,
+        is_best_effort: false,
         etcd: Some(site.path("wrapper")),
         api_server: None,
         keys_kept_elsewhere: None,

@@ -4,6 +4,7 @@
 //! that a user sees. The tables share one test, because they share its servers.
 
 mod cell;
+mod checks;
 mod fixtures;
 mod jobs;
 mod process;
@@ -60,13 +61,24 @@ fell below history   | revision fell | revision fell | revision fell | revision 
 keys lost 2 days ago | key loss      | key loss      | key loss      | key loss
 ";
 
+/// The checks of protection that fail.
+const CHECKS: &str = "
+checks            | cli      | daemon   | operator | console
+right key         | none     | none     | none     | none
+years old         | recent   | recent   | recent   | recent
+damaged history   | readable | readable | readable | readable
+wrong key         | key      | key      | key      | key
+no encryption key | files    | files    | files    | files
+two lines         | latest   | latest   | latest   | latest
+";
+
 #[tokio::test]
 async fn every_front_end_has_the_results_in_the_tables() {
     let world = World::ready().await;
     let fixtures = Fixtures::create();
     let _operator = world.start_operator_with("a", &["--image", "lifeboat:1"]);
     let (mut number, mut mismatches) = (0, Vec::new());
-    for table in [RESTORE, VERIFY, PRUNE, PROTECTION, RECORD] {
+    for table in [RESTORE, VERIFY, PRUNE, PROTECTION, CHECKS, RECORD] {
         let split = |line: &'static str| Vec::from_iter(line.split('|').map(str::trim));
         let mut rows = table.trim().lines().map(split);
         let header = rows.next().unwrap();
@@ -95,6 +107,7 @@ async fn run(operation: &str, cell: &Cell<'_>) -> String {
         ("record", "backup") => jobs::back_up(cell).await,
         ("record", "capture") => jobs::capture(cell).await,
         ("protection", _) => protection::judge(cell).await,
+        ("checks", _) => checks::list_failed(cell).await,
         other => panic!("unknown operation {other:?}"),
     }
 }

@@ -47,7 +47,7 @@ async fn a_schedule_is_not_ready_until_its_backups_can_be_created_and_run() {
     spec["template"]["spec"]["cluster"]["authSecretName"] = json!("absent");
     world.make::<EtcdBackupSchedule>("prod", spec).await;
     run_now(&world, "prod", "1").await;
-    let refused = judged(&world, "prod", "BackupNotCreated", "").await;
+    let refused = judged(&world, "prod", "BackupNotCreated", "NoBackup").await;
     assert!(conditions::get(&refused.conditions, "Ready").unwrap().message.contains("not a label"));
     world.wait_for_event("prod", "BackupNotCreated").await;
 
@@ -56,7 +56,7 @@ async fn a_schedule_is_not_ready_until_its_backups_can_be_created_and_run() {
         world.kubectl(&["patch", kind, name, "--type=merge", "-p", &patch]);
     };
     patch("ebs", "prod", json!({ "template": { "labels": null } }));
-    let blocked = judged(&world, "prod", "BackupBlocked", "").await;
+    let blocked = judged(&world, "prod", "BackupBlocked", "NoBackup").await;
     assert!(conditions::get(&blocked.conditions, "Ready").unwrap().message.contains("absent"));
     assert_eq!(blocked.restorable_until, None);
     patch("eb", &blocked.active.unwrap(), json!({ "cluster": { "authSecretName": null } }));
@@ -77,6 +77,35 @@ async fn a_schedule_is_not_ready_until_its_backups_can_be_created_and_run() {
         if text.contains(&series) { Ok(()) } else { Err(text) }
     };
     world.poll("the metrics show the missing key", look).await;
+}
+
+#[tokio::test]
+async fn new_schedule_checks_its_cluster_and_takes_a_backup_only_if_there_is_none() {
+    let world = World::ready().await;
+    let cluster = plain(Etcd::V3_7);
+    let _operator = world.start_operator("a");
+    world.store("s3", "new", json!({})).await;
+    let correct = backup_of(&cluster.endpoints(), "s3", json!({}));
+    let mut typo = correct.clone();
+    typo["cluster"] = json!({ "name": "prod", "statefulSet": { "name": "etdc" } });
+    world.make::<EtcdBackupSchedule>("prod", schedule(typo, json!({}))).await;
+    let refused = judged(&world, "prod", "Settings", "NoBackup").await;
+    assert!(conditions::get(&refused.conditions, "Ready").unwrap().message.contains("etdc"));
+    assert_eq!(conditions::get(&refused.conditions, "Protected").unwrap().status, "False");
+    assert_eq!(refused.active, None, "a backup with the typo would block the corrected ones");
+
+    let fix = json!({ "statefulSet": null, "endpoints": correct["cluster"]["endpoints"] });
+    let patch = json!({ "spec": { "template": { "spec": { "cluster": fix } } } }).to_string();
+    world.kubectl(&["patch", "ebs", "prod", "--type=merge", "-p", &patch]);
+    assert!(judged(&world, "prod", "Scheduled", "").await.last_success_backup.is_some());
+
+    world.make::<EtcdBackupSchedule>("again", schedule(correct, json!({}))).await;
+    let again = judged(&world, "again", "Scheduled", "").await;
+    assert!(again.active.is_none() && again.restorable_until.is_some(), "{again:?}");
+    let dead = backup_of("http://127.0.0.1:1", "s3", json!({}));
+    world.make::<EtcdBackupSchedule>("dead", schedule(dead, json!({}))).await;
+    judged(&world, "dead", "Cluster", "").await;
+    assert_eq!(world.manifests("new").len(), 1);
 }
 
 #[tokio::test]

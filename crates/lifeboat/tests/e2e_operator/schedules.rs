@@ -165,17 +165,19 @@ async fn objects_that_history_removes_leave_their_backups_to_retention() {
     let more = json!({ "successfulHistoryLimit": 1 });
     world.make::<EtcdBackupSchedule>("kept", schedule(template, more)).await;
     let all = world.all::<EtcdBackup>();
+    world.wait_for_event("kept", "Created").await;
     let mut first = None;
     for run in ["1", "2"] {
         cluster.put("run", run);
         run_now(&world, "kept", run).await;
         answered(&world, "kept", run, cluster.revision()).await;
         let made = all.list(&ListParams::default()).await.unwrap().items;
-        first = first.or_else(|| made[0].metadata.name.clone());
+        let mut names = made.into_iter().filter_map(|backup| backup.metadata.name);
+        first = first.or_else(|| names.find(|name| name.starts_with("kept-now-")));
     }
     let is_one = |all: &[EtcdBackup]| (all.len() == 1).then_some(());
     world.wait_for_listed("that history keeps one", is_one).await;
-    assert_eq!(world.manifests("hist").len(), 2);
+    assert_eq!(world.manifests("hist").len(), 3, "the first backup, and two runs");
 
     // The name that the first run had is somebody else's now.
     let dead = backup_of("http://127.0.0.1:1", "s3", json!({ "attempts": 1 }));

@@ -292,7 +292,7 @@ fn released_sheet_restores_three_lost_hosts() {
 }
 
 #[test]
-fn a_scheduled_drill_passes_in_the_sandbox() {
+fn first_and_scheduled_drills_pass_in_the_sandbox() {
     let hosts = Hosts::start(1);
     let cluster = EtcdOnHosts::builder(Etcd::V3_6).start(&hosts);
     let host = &hosts[0];
@@ -302,22 +302,42 @@ fn a_scheduled_drill_passes_in_the_sandbox() {
     let namespace = r#"{"kind":"Namespace","apiVersion":"v1","metadata":{"name":"default"}}"#;
     cluster.client().put("/registry/namespaces/default", namespace);
     let init = host.ssh("lifeboat init --yes --repo /srv/backups 2>&1");
-    for part in ["repository /srv/backups", "lifeboat drill", "sheet is in /etc/", "own disk"] {
+    for part in ["repository /srv/backups", "recovery time", "sheet is in /etc/", "own disk"] {
         assert!(init.stdout.contains(part), "{part} not in\n{init}");
     }
     assert!(init.stdout.lines().count() <= 25, "{init}");
     // The sheet is in its file, and a redirection still saves it.
     let saved = host.ssh("lifeboat init --yes >/srv/sheet && cat /srv/sheet").stdout;
     assert_eq!(saved, host.ssh("cat /etc/lifeboat/recovery-sheet.txt").stdout + "\n");
-    let binaries = format!("etcd: {}, kube-apiserver: kube-apiserver", cluster.server_on_host());
-    host.ssh(&format!("sed -i 's|# drill: {{|drill: {{{binaries}, |' /etc/lifeboat/lifeboat.yaml"));
+    let read_drill = || host.ssh("lifeboat status --json").json()["clusters"][0]["drill"].clone();
+    let first = read_drill();
+    assert!(first["recovery_seconds"].is_number(), "{first}");
+    host.ssh(
+        "sed -i 's|best-effort: true|kube-apiserver: kube-apiserver|' /etc/lifeboat/lifeboat.yaml",
+    );
     let check = host.ssh("lifeboat config check");
     assert!(check.stdout.contains("next drill") && !check.stderr.contains("drill"), "{check}");
     host.ssh("systemctl reload lifeboat");
-    let result = || {
-        let drill = host.try_ssh("lifeboat status --json").json()["clusters"][0]["drill"].clone();
-        drill["passed"].as_bool()
-    };
+    let result = || Some(read_drill()).filter(|drill| *drill != first)?["passed"].as_bool();
     let journal = || host.journal("lifeboat");
     assert!(until("the drill", result, journal), "{}", journal());
+}
+
+#[test]
+fn first_drill_that_cannot_run_is_explained_and_leaves_the_cluster_protected() {
+    let hosts = Hosts::start(1);
+    let cluster = EtcdOnHosts::builder(Etcd::V3_6).start(&hosts);
+    let host = &hosts[0];
+    install(host);
+    // etcd keeps running, but its binary is no longer there.
+    host.ssh(&format!("mount -t tmpfs none $(dirname {})", cluster.server_on_host()));
+    let init = host.ssh("lifeboat init --yes --repo /srv/backups");
+    init.stderr_has(&[
+        "note: no drill: the drill needs etcd 3.6",
+        "to enable drills",
+        "is protected",
+    ]);
+    let status = &host.ssh("lifeboat status --json").json()["clusters"][0];
+    assert!(status["drill"].is_null(), "{status}");
+    assert!(!status["attention"].to_string().contains("drill"), "{status}");
 }

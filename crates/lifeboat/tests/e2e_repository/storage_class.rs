@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use testbed::{Emulator, Identity, Run, S3};
+use testbed::{Emulator, Fault, FaultProxy, Identity, Run, S3};
 
 use crate::e2e_repository::{Repo, snapshot};
 
@@ -29,4 +29,20 @@ fn gcs_keeps_small_objects_in_the_default_class() {
         let is_data = object["name"].as_str().unwrap().ends_with("/db.zst");
         assert_eq!(object["storageClass"] == "COLDLINE", is_data, "{object}");
     }
+}
+
+/// S3 lists an archived object as usual, and responds to a read with 403.
+#[test]
+fn backup_that_the_store_does_not_hand_out_is_not_protected() {
+    let s3 = S3::start();
+    Repo::s3(s3.url("")).backup(&snapshot()).ok();
+    let proxy = FaultProxy::before(s3.endpoint(), |request| match request.is("GET", "/db.zst") {
+        true => Fault::Answer(403),
+        false => Fault::Pass,
+    });
+    let status = |url: String| Repo::s3(url).run(["status", "--json", "--stale-after", "36500d"]);
+    status(s3.url("")).ok();
+    let entry = &status(s3.url_through(&proxy.url(), "")).code_is(1).json()["clusters"][0];
+    assert_eq!(entry["checks"][1]["result"], "failed", "{entry}");
+    assert!(entry["restorable_until"].is_null(), "{entry}");
 }

@@ -66,6 +66,36 @@ hooks: [{{on: [failure], command: [sh, -c, 'cat >>FOLDER/events']}}]
 }
 
 #[test]
+fn best_effort_drill_that_cannot_run_raises_no_alarm() {
+    let cluster = Cluster::builder(Etcd::V3_6).security(Security::Plain).members(1).start();
+    let etcd = Etcd::V3_6.server();
+    let yaml = format!(
+        "clusters:
+- {{name: c, endpoints: ['{}'], repositories: [disk], schedule: '{}',
+   drill: {{schedule: '@every 2s', best-effort: true, etcd: {etcd:?}, kube-apiserver: /bin/false}}}}
+repositories: [{{name: disk, url: FOLDER/disk}}]
+spool: FOLDER/spool
+http: {{listen: '127.0.0.1:0'}}
+",
+        cluster.client_url(0),
+        minutes_ago(60),
+    );
+    let settings = Settings::new(&yaml);
+    let mut daemon = Daemon::start(&settings);
+    daemon.wait_for_metric("lifeboat_backups_total{cluster=\"c\",repository=\"disk\"} 1");
+    daemon.wait_for_log("/bin/false");
+    assert!(daemon.said().contains("drill skipped: "), "{}", daemon.said());
+    assert!(!daemon.said().contains("drill failed"), "{}", daemon.said());
+    let status = || lifeboat().run(["status", "--json", "--config", text(&settings.file())]);
+    let entry = &status().ok().json()["clusters"][0];
+    assert!(entry["drill"].is_null() && entry["attention"][0].is_null(), "{entry}");
+
+    daemon.reload(&settings, &yaml.replace(", kube-apiserver: /bin/false", ""));
+    daemon.wait_for_log("drill passed");
+    daemon.stop();
+}
+
+#[test]
 fn stopping_the_daemon_during_a_drill_removes_the_restored_data() {
     let cluster = Cluster::builder(Etcd::V3_6).security(Security::Plain).members(1).start();
     let slot = minutes_ago(60);

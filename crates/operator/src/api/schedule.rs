@@ -150,6 +150,9 @@ pub struct EtcdBackupScheduleStatus {
     /// Problems that need attention, separated by commas, such as `KeyMissing,DrillFailed`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub attention: Option<String>,
+    /// The checks behind the `Protected` condition.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub checks: Vec<ProtectionCheck>,
     /// Restorable range of history, updated every 30 seconds; less often if the operator has more
     /// than 100 captures.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -189,6 +192,22 @@ pub struct EtcdBackupScheduleStatus {
     /// Last `lifeboat.dev/run-now` value handled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_run_now: Option<String>,
+}
+
+/// One of the checks that decide whether a cluster is protected.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct ProtectionCheck {
+    /// `recent`, `readable`, `key`, `files` or `latest`.
+    pub name: String,
+    /// `passed`, `failed` or `not_checked`.
+    pub result: String,
+    /// The evidence, the problem, or why there is neither.
+    pub reason: String,
+    /// Time of the latest positive evidence, in whole minutes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<TimeSchema>")]
+    pub evidence_time: Option<Time>,
 }
 
 fn default_time_zone() -> String {

@@ -84,6 +84,7 @@ pub async fn run_in_pod(
         identities: Arc::new(move || identities.clone()),
         scratch_parent: std::env::temp_dir(),
         reserve_backup_space: false,
+        is_best_effort: false,
         // A bare name is looked up on the image's PATH.
         etcd: Some("etcd".into()),
         api_server: None,

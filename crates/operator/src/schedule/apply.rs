@@ -4,7 +4,7 @@ use super::{
     RETAINED, RETRY_INTERVAL, SCHEDULE_LABEL, ScheduleDecision,
     findings::Inspections,
     has_retention_failed, is_made_by, is_name_shared,
-    ready::{READY, ScheduleFacts, judge_schedule},
+    ready::{READY, ScheduleFacts, ScheduleVerdict, judge_schedule},
     recording::SUSPENDED,
     retention::{self, LockedObjects, PruneSummary},
     series::show_metrics,
@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     admission::explain_rejection,
-    api::{BackupStore, EtcdBackup, EtcdBackupSchedule, EtcdBackupScheduleStatus, RetentionSpec},
+    api::{EtcdBackup, EtcdBackupSchedule, EtcdBackupScheduleStatus, RetentionSpec},
     backup::{LOCKED, RETAIN_ANNOTATION, delete_object, job::POLL_INTERVAL, stored},
     conditions,
     context::{OperatorContext, is_gone},
@@ -29,7 +29,6 @@ use kube::{
     runtime::controller::Action,
 };
 use serde_json::json;
-use status::ClusterStatus;
 
 /// A schedule with what is needed to act on it.
 pub(super) struct ScheduleActions<'a> {
@@ -47,7 +46,7 @@ impl ScheduleActions<'_> {
         now: Timestamp,
     ) -> Result<Action, Failure> {
         let Self { context, schedule, .. } = *self;
-        let not_created = self.start_run(&mut decision, now).await.err();
+        let mut not_created = self.start_run(&mut decision, now).await.err();
         if let Some((slot, why)) = &decision.skipped {
             let (namespace, name) = (schedule.namespace().unwrap_or_default(), schedule.name_any());
             tracing::warn!(namespace, schedule = name, %slot, why, "backup skipped");
@@ -88,14 +87,23 @@ impl ScheduleActions<'_> {
         };
         let protection =
             self.judge_protection(&mut decision, store.as_deref().ok(), must_list, now).await;
-        self.report_verdict(
-            &mut decision.status,
-            store.as_deref(),
-            not_created.as_ref(),
-            protection.as_ref(),
+        let mut not_connected = None;
+        if store.is_ok() && not_created.is_none() {
+            let prepared = self.prepare_new_schedule(&mut decision, protection.as_ref(), now);
+            not_connected = prepared.await.err();
+            not_created = self.start_run(&mut decision, now).await.err();
+        }
+        let facts = ScheduleFacts {
+            schedule,
+            status: &decision.status,
+            children: &self.children,
+            store: store.as_deref(),
+            not_created: not_created.as_ref(),
+            not_connected: not_connected.as_ref(),
+            protection: protection.as_ref(),
             now,
-        )
-        .await;
+        };
+        self.report_verdict(judge_schedule(&facts), &mut decision.status, now).await;
         // The status records the results of the remaining objects before they are deleted.
         if schedule.status.as_ref() != Some(&decision.status) {
             context.write_status(schedule, &decision.status).await?;
@@ -113,16 +121,11 @@ impl ScheduleActions<'_> {
     /// Adds the verdict to the status, and publishes an event for a new obstacle.
     async fn report_verdict(
         &self,
+        verdict: ScheduleVerdict,
         status: &mut EtcdBackupScheduleStatus,
-        store: Result<&BackupStore, &Failure>,
-        not_created: Option<&Failure>,
-        protection: Option<&ClusterStatus>,
         now: Timestamp,
     ) {
-        let Self { context, schedule, children, .. } = self;
-        let facts =
-            ScheduleFacts { schedule, status, children, store, not_created, protection, now };
-        let verdict = judge_schedule(&facts);
+        let Self { context, schedule, .. } = self;
         let (reason, error) = (&verdict.reason, &verdict.message);
         let is_new = conditions::get(&status.conditions, READY).is_none_or(|before| {
             before.reason != *reason || before.observed_generation != schedule.meta().generation
@@ -141,8 +144,8 @@ impl ScheduleActions<'_> {
         decision: &mut ScheduleDecision,
         now: Timestamp,
     ) -> Result<(), Failure> {
-        let Some(name) = &decision.create else { return Ok(()) };
-        let created = self.create_backup(name).await;
+        let Some(name) = decision.create.take() else { return Ok(()) };
+        let created = self.create_backup(&name).await;
         decision.status.active = created.as_ref().ok().cloned();
         if created.is_err() {
             let before = self.schedule.status.clone().unwrap_or_default();

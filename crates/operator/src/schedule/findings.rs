@@ -4,10 +4,11 @@ use super::{
     REVISION_FALLEN, ScheduleDecision, TURN,
     apply::ScheduleActions,
     capture::choose_capture_options,
-    has_revision_fallen, open_repository, parse_cluster_name, parse_times,
+    first_backup::is_new,
+    has_revision_fallen, parse_cluster_name, parse_times,
     ready::{READY, conditions_of, has_own_identity},
     recording::RECORDING,
-    shared_name::{NAME_SHARED, SharedName, describe_loss, find_adopted, find_confirmed_loss},
+    shared_name::{NAME_SHARED, SharedName, describe_loss, find_adopted, find_confirmed_backup},
 };
 use crate::{
     api::{BackupStore, CheckSpec, CheckStatus, EtcdBackupSchedule, EtcdBackupScheduleStatus},
@@ -16,6 +17,8 @@ use crate::{
     failure::Failure,
     fair_queue::FairQueue,
     help::in_objects,
+    secrets,
+    store::{DECRYPTABLE, known},
 };
 use advice::advise;
 use jiff::{SignedDuration, Timestamp};
@@ -110,8 +113,8 @@ impl ScheduleActions<'_> {
             || context.listings.is_listed_and(store, cluster, is_shared)
     }
 
-    /// Returns the verdict on the cluster. There is none before the schedule has stored anything,
-    /// while its first listing is postponed, or if only its Jobs can read the store.
+    /// Returns the verdict on the cluster. There is none for a suspended schedule that has stored
+    /// nothing, while its first listing is postponed, or if only its Jobs can read the store.
     pub(super) async fn judge_protection(
         &self,
         decision: &mut ScheduleDecision,
@@ -122,7 +125,8 @@ impl ScheduleActions<'_> {
         let Self { schedule, inspections, .. } = *self;
         let status = &mut decision.status;
         let (cluster, capture) = (parse_cluster_name(schedule).ok()?, describe_capture(status));
-        if !must_list && status.last_success_time.is_none() && capture.latest.is_none() {
+        let has_stored = status.last_success_time.is_some() || capture.latest.is_some();
+        if !must_list && !has_stored && !is_new(schedule, status) {
             return None;
         }
         let (mut last, expected) = (inspections.take(schedule), expect(schedule, status));
@@ -193,7 +197,7 @@ impl ScheduleActions<'_> {
         status
             .history
             .as_ref()
-            .map(|it| (it.timeline, it.holes, it.damaged_ranges))
+            .map(|it| (it.timeline, it.holes, it.damaged_ranges, it.revision.is_some()))
             .hash(&mut digest);
         for check in status.verify.iter().chain(&status.drill) {
             check.last.as_ref().map(|last| &last.job).hash(&mut digest);
@@ -202,7 +206,18 @@ impl ScheduleActions<'_> {
         lost.count().hash(&mut digest);
         let ready = store.and_then(|it| find_true(&it.status.as_ref()?.conditions, READY));
         ready.map(|ready| ready.observed_generation).hash(&mut digest);
+        let key = store
+            .and_then(|store| conditions::get(&store.status.as_ref()?.conditions, DECRYPTABLE));
+        key.map(|key| &key.reason).hash(&mut digest);
         digest.finish()
+    }
+
+    /// The public keys of the store's identities. Without any, the key may be kept elsewhere.
+    async fn read_keys(&self, store: &BackupStore) -> Option<Vec<String>> {
+        let from = store.spec.encryption.as_ref()?.identities.as_ref()?;
+        let namespace = store.namespace().unwrap_or_default();
+        let identities = secrets::read_identities(self.context, &namespace, from).await.ok()?;
+        Some(identities.recipients().keys())
     }
 
     async fn inspect(
@@ -212,17 +227,25 @@ impl ScheduleActions<'_> {
         status: &mut EtcdBackupScheduleStatus,
         now: Timestamp,
     ) -> Result<Evidence, Failure> {
-        let (repository, cluster) = open_repository(self.context, self.schedule).await?;
+        let namespace = self.schedule.namespace().unwrap_or_default();
+        let store_name = &self.schedule.spec.template.spec.store_name;
+        let store = secrets::get_store(self.context, &namespace, store_name).await?;
+        let cluster = parse_cluster_name(self.schedule)?;
+        let Some(repository) = known::find_repository(self.context, &store).await? else {
+            return Ok(Evidence::default());
+        };
         let failed = |error| Failure::caused_by(&error);
         let mut facts = reader.read(&repository, &cluster, now).await.map_err(failed)?;
         // Restores and other hosts do not see the annotation, so the repository must record it.
-        if let Some(backup) = find_confirmed_loss(self.schedule, &facts) {
+        if let Some(backup) = find_confirmed_backup(self.schedule, &facts) {
             let by = Some(format!("EtcdBackupSchedule {}", self.schedule.name_any()));
             repository.confirm(&facts.listing, backup, by, now).await.map_err(failed)?;
             facts = reader.read(&repository, &cluster, now).await.map_err(failed)?;
         }
         self.report_shared_name(&facts.listing, status, now).await;
-        Ok(Evidence::new(&facts, expected, now))
+        // An EtcdRestore can use no other keys than the store's.
+        let expected = Expectations { only_keys: self.read_keys(&store).await, ..expected.clone() };
+        Ok(Evidence::new(&facts, &expected, now))
     }
 
     pub(super) async fn report_shared_name(

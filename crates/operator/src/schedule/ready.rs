@@ -14,7 +14,10 @@ use super::{
     start_delay,
 };
 use crate::{
-    api::{BackupPhase, BackupStore, EtcdBackup, EtcdBackupSchedule, EtcdBackupScheduleStatus},
+    api::{
+        BackupPhase, BackupStore, EtcdBackup, EtcdBackupSchedule, EtcdBackupScheduleStatus,
+        ProtectionCheck,
+    },
     backup::stored::STORED,
     conditions::{self, find_false, find_true, whole_seconds},
     failure::Failure,
@@ -24,7 +27,7 @@ use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use kube::ResourceExt;
 use repository::BackupId;
-use status::{ClusterStatus, Finding, FindingKind};
+use status::{Check, ClusterStatus, Finding, FindingKind};
 
 pub(super) const READY: &str = "Ready";
 const PROTECTED: &str = "Protected";
@@ -59,6 +62,8 @@ pub(super) struct ScheduleFacts<'a> {
     pub(super) store: Result<&'a BackupStore, &'a Failure>,
     /// Why the EtcdBackup that is due could not be created.
     pub(super) not_created: Option<&'a Failure>,
+    /// Why a new schedule cannot use its cluster.
+    pub(super) not_connected: Option<&'a Failure>,
     pub(super) protection: Option<&'a ClusterStatus>,
     pub(super) now: Timestamp,
 }
@@ -82,6 +87,7 @@ pub(super) fn judge_schedule(facts: &ScheduleFacts<'_>) -> ScheduleVerdict {
         .or_else(|| facts.find_failed_backup())
         .or_else(|| facts.find_blocked_backup())
         .or_else(|| facts.find_store_obstacle())
+        .or_else(|| facts.not_connected.map(|failure| (failure.reason.as_str(), failure.text())))
         .or_else(|| facts.find_unrestorable_backup());
     let is_ready = obstacle.is_none();
     let (reason, message) = obstacle.unwrap_or_else(|| ("Scheduled", facts.describe_runs()));
@@ -106,6 +112,8 @@ impl ScheduleVerdict {
         conditions::set(&mut status.conditions, READY, *is_ready, reason, message, generation, now);
         status.restorable_until = self.restorable_until.map(whole_seconds);
         status.attention = Some(self.attention.join(",")).filter(|text| !text.is_empty());
+        let checks = self.protection.iter().flat_map(|verdict| &verdict.checks);
+        status.checks = checks.map(describe_check).collect();
         let conditions = &mut status.conditions;
         let Some(ClusterStatus { protected, attention, .. }) = &self.protection else {
             return conditions.retain(|condition| condition.type_ != PROTECTED);
@@ -114,6 +122,18 @@ impl ScheduleVerdict {
         let mut text = Vec::from_iter(attention.iter().map(explain)).join("\n");
         text.truncate(text.floor_char_boundary(MESSAGE_BYTES_MAX));
         conditions::set(conditions, PROTECTED, *protected, &reason, &text, generation, now);
+    }
+}
+
+fn describe_check(check: &Check) -> ProtectionCheck {
+    // Writing the status triggers the schedule, which may list the store again. With exact times,
+    // that would never end.
+    let to_minute = |time: Timestamp| Timestamp::from_second(time.as_second() / 60 * 60).ok();
+    ProtectionCheck {
+        name: check.name.name().to_owned(),
+        result: check.result.name().to_owned(),
+        reason: check.reason[..check.reason.floor_char_boundary(MESSAGE_BYTES_MAX)].to_owned(),
+        evidence_time: check.evidence_time.and_then(to_minute).map(Time),
     }
 }
 

@@ -45,7 +45,8 @@ pub(super) fn show_metrics(
 
 pub(crate) fn add_series(each: &mut Series<'_, ObjectLabels, ShownSchedule>) {
     each.findings("schedule_finding", |it| it.protection.as_ref());
-    each.gauge("schedule_protected", "1 if no finding is a problem", |it| {
+    each.checks("schedule_protection_check", |shown| shown.protection.as_ref());
+    each.gauge("schedule_protected", "1 if the checks of protection have passed", |it| {
         Some(it.protection.as_ref()?.protected)
     });
     each.gauge("schedule_ready", "1 if restorable backups are being stored", |it| it.is_ready);

@@ -33,8 +33,8 @@ fn write_confirmation(schedule: &EtcdBackupSchedule, backup: BackupId) -> String
     )
 }
 
-/// The first backup after the last loss that the annotation covers, while that loss is held.
-pub(super) fn find_confirmed_loss(
+/// The last backup that the annotation covers, if that confirms a loss or ends a shared name.
+pub(super) fn find_confirmed_backup(
     schedule: &EtcdBackupSchedule,
     ClusterFacts { listing, catalog, .. }: &ClusterFacts,
 ) -> Option<BackupId> {
@@ -46,7 +46,10 @@ pub(super) fn find_confirmed_loss(
     }
     let losses = catalog.losses(listing);
     let mut held = losses.list_held(Timestamp::now());
-    held.any(|loss| loss.after.time <= last.manifest.position()).then(|| last.id())
+    let ends_loss = held.any(|loss| loss.after.time <= last.manifest.position());
+    let ends_shared_name =
+        listing.find_shared_name(None).is_some() && !listing.began_anew.contains(&last.id());
+    (ends_loss || ends_shared_name).then(|| last.id())
 }
 
 /// Describes each loss of data and the lines that it leaves, and how to restore or confirm it with

@@ -45,6 +45,7 @@ fn decided(schedule: &EtcdBackupSchedule, children: &[EtcdBackup], now: &str) ->
         children,
         store,
         not_created: None,
+        not_connected: None,
         protection: None,
         now,
     };

@@ -111,6 +111,23 @@ pub(crate) async fn open_store_repository(
     open_repository(KnownRepository::recorded_in(&store).as_ref(), resolved.store).await
 }
 
+/// Opens the repository of a BackupStore. Returns `None` if its first backup has yet to create it.
+pub(crate) async fn find_repository(
+    context: &OperatorContext,
+    store: &BackupStore,
+) -> Result<Option<Repository>, Failure> {
+    let namespace = store.namespace().unwrap_or_default();
+    let resolved = secrets::resolve_store_spec(context, &namespace, &store.spec).await?;
+    if let Some(known) = KnownRepository::recorded_in(store) {
+        return known.open(resolved.store).await.map(Some);
+    }
+    match Repository::open(resolved.store).await {
+        // With a view, a versioned bucket still has a deleted repository.
+        Err(RepositoryError::NotARepository { view: None, .. }) => Ok(None),
+        opened => opened.map(Some).map_err(|error| Failure::caused_by(&error)),
+    }
+}
+
 /// Opens an existing repository, which must be the known one if there is one.
 pub(crate) async fn open_repository(
     known: Option<&KnownRepository>,

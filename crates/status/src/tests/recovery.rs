@@ -2,9 +2,8 @@
 
 use super::*;
 use backup::include::FilesState;
-use codec::{Encoding, Identities};
+use codec::Identities;
 use repository::{
-    history::{AuthState, Block, BlockIndex},
     lease::this_host,
     prune::{PruneOptions, PrunePlan},
     retention::Policy,
@@ -86,7 +85,8 @@ async fn another_clusters_backups_are_a_problem_and_are_kept_until_the_user_conf
     assert_eq!(stored.findings(PLAIN).await, ["cluster_name_shared"]);
     assert_eq!(stored.prunable().await, []);
     let adopting = Expectations { adopted: Some(last.started()), ..Expectations::default() };
-    assert_eq!(names(&judge_after(0, &stored.evidence(&adopting).await, &adopting)), OK);
+    let adopted = judge_after(0, &stored.evidence(&adopting).await, &adopting);
+    assert_eq!(names(&adopted), ["cluster_name_shared"], "a restore does not see an annotation");
 
     let prod = "prod".parse().unwrap();
     stored.repository.note_began_anew(&prod, last, None, before(0)).await.unwrap();
@@ -95,15 +95,13 @@ async fn another_clusters_backups_are_a_problem_and_are_kept_until_the_user_conf
 }
 
 #[tokio::test]
-async fn a_cluster_that_stopped_long_ago_is_a_problem_only_on_its_own_host() {
-    for (host, expected) in
-        [("retired".to_owned(), "(cluster_name_shared)"), (this_host(), "cluster_name_shared")]
-    {
+async fn a_cluster_that_stopped_long_ago_is_a_problem_because_a_restore_would_ask() {
+    for host in ["retired".to_owned(), this_host()] {
         let stored = Stored::new().await;
         stored.backup_with(5 * DAY, &[of_cluster("old"), json!({"host": host})]);
         let first = stored.backup_with(20, &[of_cluster("new")]);
         stored.backup_with(10, &[of_cluster("new")]);
-        assert_eq!(stored.findings(PLAIN).await, [expected]);
+        assert_eq!(stored.findings(PLAIN).await, ["cluster_name_shared"]);
         assert_eq!(stored.prunable().await, [first]);
     }
 }
@@ -130,6 +128,30 @@ async fn the_configured_key_must_exist_and_fit_the_recipients_and_the_last_backu
     stored.backup_with(10, &[for_key(&other)]);
     assert_eq!(stored.host_findings("", &settings).await, ["key_mismatch"]);
     assert_eq!(stored.host_findings("", &format!("identities: [{key:?}]")).await, ["key_missing"]);
+}
+
+#[tokio::test]
+async fn backups_for_a_replaced_key_are_a_problem_if_a_restore_can_use_no_other() {
+    let stored = Stored::new().await;
+    let (identities, file) = Identities::generate();
+    let own = identities.recipients().keys().remove(0);
+    for (age, key) in [(30, "age1old"), (20, "age1old"), (10, own.as_str())] {
+        stored.backup_with(age, &[for_key(key)]);
+    }
+    let judge_with = async |keys: &[&str]| {
+        let keys = keys.iter().map(ToString::to_string).collect();
+        let expected = Expectations { only_keys: Some(keys), ..Expectations::default() };
+        judge_after(0, &stored.evidence(&expected).await, &expected)
+    };
+    let replaced = judge_with(&[&own]).await;
+    assert_eq!(names(&replaced), ["key_missing"]);
+    assert!(replaced.attention[0].message.contains("2 of 3 backups"), "{replaced:?}");
+    assert_eq!(names(&judge_with(&[&own, "age1old"]).await), OK);
+
+    let key = stored.root.path().join("key.txt");
+    fs::write(&key, file.as_str()).unwrap();
+    let (_, on_host) = stored.on_host("", &format!("identities: [{key:?}]")).await;
+    assert!(on_host.protected && on_host.notes[0].contains("2 of 3 backups"), "{on_host:?}");
 }
 
 #[tokio::test]

@@ -24,7 +24,7 @@ use repository::{
     history::{HistoryCatalog, HistoryStatus},
     listing::{ListedBackup, Listing, UnfitReason},
 };
-use status::{ClusterStatus, PointSource, format_recovery_time, read_facts};
+use status::{Check, CheckResult, ClusterStatus, PointSource, format_recovery_time, read_facts};
 use std::{cmp::Reverse, sync::Arc};
 use units::humanize_bytes;
 
@@ -77,7 +77,7 @@ pub(super) async fn show(scope: &Scope) -> Result<Page, PageError> {
         @for note in &data.status.notes { p.muted.small { (ui::sentence(note)) } }
     };
     let Some(all) = find_period(&data) else {
-        let body = html! { (heading) (findings) };
+        let body = html! { (heading) (findings) (render_checks(&data.status.checks)) };
         return Ok(Page { is_incomplete: is_refreshing, ..Page::new("Timeline", body) });
     };
     let window = Window::from_url(&scope.url, all)?;
@@ -111,6 +111,7 @@ pub(super) async fn show(scope: &Scope) -> Result<Page, PageError> {
         (ui::card(title, window.render_controls(&Changes::link_with_filters(scope), &scope.url), charts))
         @for fall in others.iter().take(FALL_NOTICES_MAX) { (render_fall(scope, fall, None)) }
         @if let Some(changes) = &changes { (changes.render(scope)) }
+        (render_checks(&data.status.checks))
         (render_backups(scope, &data, window)?)
         @if !data.history.marks.is_empty() { (render_marks(scope, &data.history)) }
     };
@@ -275,6 +276,26 @@ fn render_marks(scope: &Scope, history: &HistoryStatus) -> Markup {
         html! {},
         ui::table(&["Name", "Set", "#Revision"], rows),
     )
+}
+
+/// The table that `lifeboat status --verbose` prints.
+fn render_checks(checks: &[Check]) -> Markup {
+    let choose_tone = |check: &Check| match check.result {
+        CheckResult::Passed => Tone::Good,
+        CheckResult::NotChecked => Tone::Neutral,
+        CheckResult::Failed => Tone::Bad,
+    };
+    let rows = html! {
+        @for check in checks {
+            tr data-check=(check.name.name()) {
+                td { (ui::sentence(check.name.title())) }
+                td { (ui::badge(choose_tone(check), check.result.title())) }
+                td { @if let Some(time) = check.evidence_time { (ui::ago(time)) } }
+                td { (ui::sentence(&check.reason)) }
+            }
+        }
+    };
+    ui::card("Protection", html! {}, ui::table(&["Check", "Result", "Evidence", "Reason"], rows))
 }
 
 /// The table that `lifeboat status` prints, if there are several lines of data.

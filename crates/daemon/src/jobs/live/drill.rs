@@ -66,6 +66,7 @@ impl LiveJobs {
                 identities: Arc::new(move || identities.clone()),
                 scratch_parent,
                 reserve_backup_space: true,
+                is_best_effort: settings.best_effort,
                 etcd: settings.etcd,
                 api_server: settings.kube_apiserver.map(|binary| ApiServerOptions {
                     binary,

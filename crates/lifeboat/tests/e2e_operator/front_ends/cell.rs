@@ -78,8 +78,14 @@ impl<'a> Cell<'a> {
         Run::of(&mut self.command(line))
     }
 
-    /// Starts the daemon with these settings of the cluster. By default, no backup is due.
+    /// Starts the daemon with these settings of the cluster.
     pub(super) fn serve(&self, settings: Value) -> Daemon {
+        self.write_config(settings);
+        Daemon::start(lifeboat(self.directory.path(), "serve --config config.yaml"))
+    }
+
+    /// Writes `config.yaml` with these settings of the cluster. By default, no backup is due.
+    pub(super) fn write_config(&self, settings: Value) {
         let mut cluster = json!({
             "name": "prod", "endpoints": [self.fixtures.etcd.endpoints()], "repositories": ["repo"],
             "schedule": { "cron": testbed::distant_schedule(), "catch-up": false },
@@ -93,12 +99,16 @@ impl<'a> Cell<'a> {
             "http": { "listen": "127.0.0.1:0" },
         });
         fs::write(self.path("config.yaml"), config.to_string()).unwrap();
-        Daemon::start(lifeboat(self.directory.path(), "serve --config config.yaml"))
     }
 
     /// Starts the console, and returns the HTML of a page once it is complete.
     pub(super) fn browse(&self, path: &str) -> String {
-        let mut console = Background::start(self.command("console --listen 127.0.0.1:0"));
+        self.browse_with("", path)
+    }
+
+    pub(super) fn browse_with(&self, flags: &str, path: &str) -> String {
+        let line = format!("console --listen 127.0.0.1:0 {flags}");
+        let mut console = Background::start(self.command(&line));
         let printed = console.wait_for_line("http://");
         let (address, token) = printed.split_once("/?token=").unwrap();
         let flags = ["--oauth2-bearer", token, "--write-out", "%{http_code}"];

@@ -25,6 +25,7 @@ impl Fixtures {
         fixtures.revision = fixtures.etcd.revision();
         fixtures.back_up("intact", "");
         fixtures.back_up("encrypted", &format!("--recipient {}", fixtures.key.to_public()));
+        fixtures.record_encrypted_value();
         fixtures.record_key_loss();
         fixtures.record_fall();
         fixtures
@@ -48,6 +49,23 @@ impl Fixtures {
             "wrong HashKV" => falsify(&copy("intact"), "/etcd/hash_kv/hash"),
             "damaged" => flip_bit(&copy("intact").join("db.zst")),
             "no key, damaged" => flip_bit(&copy("encrypted").join("db.zst.age")),
+            "no encryption key" => drop(copy("encrypted-at-rest")),
+            "years old" => {
+                let backup = copy("intact");
+                copy_backdated(&backup, "2020-01-01T10:00Z".parse().unwrap());
+                fs::remove_dir_all(backup).unwrap();
+            }
+            "damaged history" => {
+                copy("upgraded");
+                let timelines = fs::read_dir(to.join("prod/history")).unwrap();
+                let files =
+                    timelines.flat_map(|entry| fs::read_dir(entry.unwrap().path()).unwrap());
+                let files = files.map(|entry| entry.unwrap().path());
+                for segment in files.filter(|file| file.extension().is_some_and(|end| end == "log"))
+                {
+                    fs::write(segment, "rubbish").unwrap();
+                }
+            }
             "two lines" => {
                 copy_backdated(&copy("intact"), "2024-01-01T10:00Z".parse().unwrap());
                 edit_manifest(&list_backups(to)[0], |other| {
@@ -106,6 +124,14 @@ impl Fixtures {
                 fs::remove_dir_all(backup).unwrap();
             }
         }
+    }
+
+    /// A backup with a Kubernetes Secret, but without the key that encrypts it.
+    fn record_encrypted_value(&self) {
+        let key = "/registry/secrets/a/b";
+        self.etcd.put(key, "k8s:enc:aescbc:v1:key1:0123456789abcdef0123456789abcdef");
+        self.back_up("encrypted-at-rest", "");
+        self.etcd.etcdctl(["del", key]);
     }
 
     /// A backup with many keys three days ago, and backups without them two days ago and now.

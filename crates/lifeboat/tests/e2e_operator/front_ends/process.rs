@@ -107,6 +107,10 @@ impl Daemon {
             let value: f64 = rest.rsplit_once(' ')?.1.parse().unwrap();
             (value > 0.0).then(|| between(rest, "kind=\"", "\"").unwrap_or(name).to_owned())
         };
-        http_get(&self.url, &[]).lines().filter_map(name_if_raised).collect()
+        self.read_metrics().lines().filter_map(name_if_raised).collect()
+    }
+
+    pub(super) fn read_metrics(&self) -> String {
+        http_get(&self.url, &[])
     }
 }

@@ -36,6 +36,7 @@ fn judge(status: Value, children: &[EtcdBackup], of_store: &[&str], now: &str) -
         children,
         store: Ok(&store(of_store)),
         not_created: None,
+        not_connected: None,
         protection: None,
         now: at(now),
     });
@@ -145,6 +146,7 @@ fn a_finding_reaches_attention_and_the_protected_condition_but_not_ready() {
             children: &[],
             store: Ok(&store(&[])),
             not_created: None,
+            not_connected: None,
             protection: Some(&protection),
             now,
         });

@@ -1,0 +1,256 @@
+//! Reads a sample of what a restore of the latest point would read.
+//!
+//! A listing shows that objects exist. Only a read shows that the store hands them out, and which
+//! recipients a segment has. The sample is the first byte of the last backup, and both ends of the
+//! history after the latest base, which normally takes three requests. Permissions and keys change
+//! for all objects from some time on, so a change shows at one of the ends. Damage in between is
+//! for a verification to find.
+
+use crate::{ClusterFacts, Finding, FindingKind, backups, history::advise_new_base};
+use advice::{Explain, advise};
+use etcd_live::one_line;
+use jiff::Timestamp;
+use repository::{
+    BackupId, Manifest, Repository, RepositoryError,
+    history::{
+        BlockError, ListedSegment, RevisionRange, SegmentName, Stretch, TimelineId, find_latest,
+    },
+};
+use stores::StoreError;
+use units::Revision;
+
+/// History with other recipients that continues for more segments is reported without reading on.
+const READS_MAX: usize = 100;
+
+/// How often segments are listed again because a capture has merged them in the meantime.
+const LISTINGS_MAX: usize = 3;
+
+/// What the reads have shown.
+#[derive(Debug, Default)]
+pub(crate) struct Sample {
+    /// `None` if there is no usable last backup, or if it was deleted after the listing.
+    pub(crate) backup: Option<Result<(), Finding>>,
+    /// `None` if the latest point needs no history.
+    pub(crate) history: Option<Result<(), Finding>>,
+    /// The latest base, if the history after it is encrypted to other recipients.
+    pub(crate) base_with_other_keys: Option<BackupId>,
+    /// Whether the last backup was pruned or re-encrypted after the listing.
+    pub(crate) is_outdated: bool,
+}
+
+/// Why history cannot be replayed on its base.
+enum HistoryFault {
+    OtherKeys,
+    Damaged(SegmentName, BlockError),
+    Unreadable(RepositoryError),
+}
+
+impl Sample {
+    pub(crate) async fn read(
+        repository: &Repository,
+        facts: &ClusterFacts,
+        now: Timestamp,
+    ) -> Self {
+        let mut sample = Self::default();
+        let last = backups::find_last(&facts.listing, now);
+        if let Some(last) = last.filter(|backup| backup.unfit_reason().is_none()) {
+            sample.read_backup(repository, &last.manifest).await;
+        }
+        let stretches = facts.catalog.stretches(&facts.listing);
+        let has_no_later_backup = |stretch: &&Stretch<'_>| {
+            let mut usable =
+                facts.listing.backups.iter().filter(|backup| backup.unfit_reason().is_none());
+            usable.all(|backup| backup.manifest.started <= stretch.until())
+        };
+        if let Some(stretch) = find_latest(&stretches).filter(has_no_later_backup) {
+            sample.read_history(repository, stretch).await;
+        }
+        sample
+    }
+
+    async fn read_backup(&mut self, repository: &Repository, backup: &Manifest) {
+        let store = repository.store();
+        let result = store.check_readable(&backup.db_path()).await;
+        // A manifest is deleted before its objects.
+        self.is_outdated = result.as_ref().is_err_and(StoreError::is_not_found)
+            && store.size(&backup.path()).await.is_err_and(|error| error.is_not_found());
+        if !self.is_outdated {
+            self.backup =
+                Some(result.map_err(|error| report_unreadable("the last backup", &error)));
+        }
+    }
+
+    async fn read_history(&mut self, repository: &Repository, stretch: &Stretch<'_>) {
+        let base = &stretch.last_base().manifest;
+        let needed = RevisionRange { after: base.etcd.revision, ..stretch.revisions };
+        let mut result = read_ends(repository, base, &stretch.timeline.segments, needed).await;
+        // The names may be those of a summary, or the segments may have been merged since.
+        for _ in 0..LISTINGS_MAX {
+            if !result.as_ref().is_err_and(HistoryFault::is_missing) {
+                break;
+            }
+            let timeline = stretch.timeline.start.id;
+            result = match list_segments(repository, base, timeline, needed).await {
+                Ok(segments) => read_ends(repository, base, &segments, needed).await,
+                Err(error) => Err(HistoryFault::Unreadable(error)),
+            };
+        }
+        self.history = Some(match result {
+            Ok(()) => Ok(()),
+            Err(HistoryFault::OtherKeys) => {
+                self.base_with_other_keys = Some(base.id);
+                Ok(())
+            }
+            Err(HistoryFault::Damaged(name, error)) => {
+                let message = format!("history is damaged in {}: {error}", name.revisions);
+                Err(Finding::problem(FindingKind::HistoryDamaged, message, advise_new_base()))
+            }
+            Err(HistoryFault::Unreadable(error)) => Err(report_unreadable("the history", &error)),
+        });
+    }
+}
+
+impl HistoryFault {
+    fn is_missing(&self) -> bool {
+        matches!(self, Self::Unreadable(RepositoryError::Store(error)) if error.is_not_found())
+    }
+}
+
+fn report_unreadable(what: &str, error: &(impl Explain + 'static)) -> Finding {
+    let message = format!("cannot read {what}: {}", one_line(error));
+    let help = advise!(
+        "check that this user may read the object, that its KMS key is enabled, and that it is not archived"
+    );
+    Finding {
+        failure: error.kind(),
+        ..Finding::problem(FindingKind::RepositoryError, message, help)
+    }
+}
+
+async fn list_segments(
+    repository: &Repository,
+    base: &Manifest,
+    timeline: TimelineId,
+    needed: RevisionRange,
+) -> Result<Vec<ListedSegment>, RepositoryError> {
+    let lister = repository.start_history_listing(&base.cluster).await?;
+    if let Some(segments) = lister.list_along(timeline, needed).await? {
+        return Ok(segments);
+    }
+    let catalog = lister.list_all().await?;
+    Ok(catalog.timeline(timeline).map(|found| found.segments.clone()).unwrap_or_default())
+}
+
+async fn read_ends(
+    repository: &Repository,
+    base: &Manifest,
+    segments: &[ListedSegment],
+    needed: RevisionRange,
+) -> Result<(), HistoryFault> {
+    let mut reader = SegmentReader::new(repository, base, segments);
+    if needed.is_empty() {
+        // A restore reads the last segment even if etcd has been idle.
+        return reader.open(segments.last()).await;
+    }
+    reader.read_from(needed.first(), needed.last).await?;
+    reader.read_from(needed.last, needed.last).await?;
+    // Opening a file costs no request, and a capture that another user ran may have left any.
+    if repository.store().is_directory() {
+        let is_needed = |segment: &&ListedSegment| segment.name.revisions.last > needed.after;
+        reader.open(segments.iter().filter(is_needed)).await?;
+    }
+    Ok(())
+}
+
+/// Collects the revisions that the segments have, by whether the base's key decrypts them.
+struct SegmentReader<'a> {
+    repository: &'a Repository,
+    base: &'a Manifest,
+    segments: &'a [ListedSegment],
+    read: Vec<SegmentName>,
+    same_keys: Vec<RevisionRange>,
+    other_keys: Vec<RevisionRange>,
+    damaged: Vec<(SegmentName, BlockError)>,
+}
+
+impl<'a> SegmentReader<'a> {
+    fn new(repository: &'a Repository, base: &'a Manifest, segments: &'a [ListedSegment]) -> Self {
+        Self {
+            repository,
+            base,
+            segments,
+            read: Vec::new(),
+            same_keys: Vec::new(),
+            other_keys: Vec::new(),
+            damaged: Vec::new(),
+        }
+    }
+
+    async fn open(
+        &self,
+        segments: impl IntoIterator<Item = &ListedSegment>,
+    ) -> Result<(), HistoryFault> {
+        let path = |segment: &ListedSegment| segment.name.path(&self.base.cluster);
+        let paths: Vec<_> = segments.into_iter().map(path).collect();
+        for path in paths {
+            let opened = self.repository.store().check_readable(&path).await;
+            opened.map_err(|error| HistoryFault::Unreadable(error.into()))?;
+        }
+        Ok(())
+    }
+
+    /// Reads a revision. Follows blocks with other recipients for as long as a second capture has
+    /// the same revisions.
+    async fn read_from(
+        &mut self,
+        mut revision: Revision,
+        last: Revision,
+    ) -> Result<(), HistoryFault> {
+        loop {
+            self.read_segments_with(revision).await?;
+            let has_other_keys = find_end(&self.other_keys, revision).is_some();
+            match find_end(&self.same_keys, revision) {
+                Some(end) if has_other_keys && end < last => revision = end.saturating_add(1),
+                Some(_) => return Ok(()),
+                None if has_other_keys => return Err(HistoryFault::OtherKeys),
+                None => {
+                    let damaged =
+                        self.damaged.iter().find(|(name, _)| has(name.revisions, revision));
+                    return damaged
+                        .map_or(Ok(()), |(name, error)| Err(HistoryFault::Damaged(*name, *error)));
+                }
+            }
+        }
+    }
+
+    async fn read_segments_with(&mut self, revision: Revision) -> Result<(), HistoryFault> {
+        for ListedSegment { name, .. } in self.segments {
+            if !has(name.revisions, revision) || self.read.contains(name) {
+                continue;
+            }
+            if self.read.len() == READS_MAX {
+                return Err(HistoryFault::OtherKeys);
+            }
+            self.read.push(*name);
+            let read = self.repository.read_segment(&self.base.cluster, *name).await;
+            let (blocks, damage) = read.map_err(HistoryFault::Unreadable)?;
+            self.damaged.extend(damage.map(|error| (*name, error)));
+            for block in blocks {
+                match self.base.encryption.is_some() && block.has_other_keys(self.base) {
+                    true => self.other_keys.push(block.index.revisions()),
+                    false => self.same_keys.push(block.index.revisions()),
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+fn has(range: RevisionRange, revision: Revision) -> bool {
+    range.after < revision && revision <= range.last
+}
+
+/// The furthest end of the ranges that have this revision.
+fn find_end(ranges: &[RevisionRange], revision: Revision) -> Option<Revision> {
+    ranges.iter().filter(|range| has(**range, revision)).map(|range| range.last).max()
+}
