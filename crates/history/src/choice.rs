@@ -174,7 +174,8 @@ impl HistoryAccess {
                 chosen => return chosen,
             };
             let listing = self.repository.backups(&self.cluster).await?;
-            let (catalog, unreadable) = (HistoryCatalog::default(), one_line(&error));
+            let catalog = HistoryCatalog::default();
+            let unreadable = one_line(&error);
             if let RestorePoint::Backup(_) = point {
                 warn(format!("history cannot be read, but this backup needs none: {unreadable}"));
                 return self.choose_from(point, None, (&catalog, &listing), now, warn).await;

@@ -109,6 +109,11 @@ impl DrillArgs {
                 Some(cluster) => copy_container_etcd(cluster, &scratch_parent).await,
                 None => None,
             };
+            let scheduled = configured.and_then(|cluster| cluster.drill.as_ref()?.etcd.clone());
+            let found = match self.best_effort {
+                true => scheduled,
+                false => copy.as_ref().map(|directory| directory.path().join("etcd")),
+            };
             let drill = Drill {
                 keys_kept_elsewhere: configured.map(|it| it.keys_kept_elsewhere),
                 cluster,
@@ -118,7 +123,7 @@ impl DrillArgs {
                 scratch_parent,
                 reserve_backup_space: self.best_effort,
                 is_best_effort: self.best_effort,
-                etcd: self.etcd.or(copy.as_ref().map(|it| it.path().join("etcd"))),
+                etcd: self.etcd.or(found),
                 api_server: (self.kube_apiserver).map(|binary| ApiServerOptions {
                     binary,
                     encryption_config,

@@ -52,7 +52,8 @@ fn find_lines(failure: &Failure) -> Option<&SeveralLines> {
 
 /// There is no default: an empty answer cancels.
 fn ask(several: &SeveralLines) -> Result<String, Failure> {
-    let (interrupt, count) = (Interrupt::watch()?, several.lines.len());
+    let interrupt = Interrupt::watch()?;
+    let count = several.lines.len();
     crate::stderr::clear_live_table();
     stderr_text!("{}\nNumber of the line to use (1-{count}): ", several.format_question(true));
     let number = read_typed_line(Some(&interrupt))?.trim().parse::<usize>().ok();

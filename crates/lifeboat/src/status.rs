@@ -88,7 +88,8 @@ impl StatusArgs {
         })?;
 
         let denied = find_denied(&self.repository, &report);
-        let (rows, mut details) = (render_rows(&report), render_details(&report));
+        let rows = render_rows(&report);
+        let mut details = render_details(&report);
         if self.verbose {
             details = checks::render(&report) + &details;
         }

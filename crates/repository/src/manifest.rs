@@ -206,7 +206,8 @@ pub struct Manifest {
     /// The backup that was created before it under this name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub previous: Option<BackupId>,
-    /// The previous backup, if its HashKV shows that this cluster never had its data.
+    /// The previous backup, or else the one before an open loss, if its HashKV shows that this
+    /// cluster never had its data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub conflicts_with: Option<BackupId>,
     /// An earlier backup that precedes a loss or may be another cluster's. While it exists, a restore reads all manifests.

@@ -66,6 +66,6 @@ fn explain(failure: DrillFailure) -> String {
             )
         }
         Some(help) => format!("{}; {help}", failure.message),
-        None => failure.message,
+        None => format!("{}; run `lifeboat drill`", failure.message),
     }
 }

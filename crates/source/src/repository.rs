@@ -93,7 +93,8 @@ impl RepositoryPoint {
         let identities = load.map_or_else(Identities::none, |load| load());
         let mut access = HistoryAccess { repository, cluster, identities, spool_dir };
         // A point may be chosen again, with the same warnings.
-        let (now, warned) = (Timestamp::now(), Mutex::new(BTreeSet::new()));
+        let now = Timestamp::now();
+        let warned = Mutex::new(BTreeSet::new());
         let warn = |warning: String| {
             if warned.lock().expect("an insertion cannot panic").insert(warning.clone()) {
                 notices.emit(Notice::Doubt(warning));

@@ -69,7 +69,8 @@ pub(crate) fn check_name(
     let own =
         listing.backups.iter().filter(|it| host.is_some() && it.manifest.host.as_deref() == host);
     let own = own.map(ListedBackup::id).max_by_key(|id| id.started());
-    let (kind, help) = (FindingKind::ClusterNameShared, SharedName::advise());
+    let kind = FindingKind::ClusterNameShared;
+    let help = SharedName::advise();
     Some(if shared.is_concurrent || own.is_some_and(|own| shared.may_be_other(own)) {
         let message = format!("{shared}, so a restore must name its point");
         Finding::problem(kind, message, help)

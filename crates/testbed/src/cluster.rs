@@ -314,6 +314,14 @@ impl Cluster {
         self.settings.flags.pop();
     }
 
+    /// The same, but the other members cannot reach it, so it cannot make them exit as removed.
+    #[track_caller]
+    pub fn force_new_cluster_apart(&mut self, index: usize) {
+        self.settings.flags.push("--listen-peer-urls=http://127.0.0.1:0".to_owned());
+        self.force_new_cluster(index);
+        self.settings.flags.pop();
+    }
+
     /// Sends SIGTERM and waits: the member writes everything to its disk first.
     pub fn stop(&mut self, index: usize) {
         let process = self.members[index].process.take();

@@ -89,7 +89,7 @@ pub(crate) fn sentence(message: &str) -> Markup {
     let mut message = text(message.as_bytes());
     // The first word may be a name, a path or a URL, whose case matters.
     let (first, rest) = message.split_once(' ').unwrap_or((&message, ""));
-    let is_name = first == "etcd" || rest.starts_with("has no ");
+    let is_name = first == "etcd" || rest.starts_with("has ");
     if !first.is_empty() && !is_name && first.bytes().all(|byte| byte.is_ascii_lowercase()) {
         message[..1].make_ascii_uppercase();
     }

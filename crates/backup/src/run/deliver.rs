@@ -16,7 +16,7 @@ use codec::{CodecError, DigestedRead, ObjectEnds, PendingUpload};
 use etcd_live::{Connection, Endpoint, one_line};
 use futures::future::{Either, select};
 use repository::{
-    Manifest,
+    BackupId, Manifest,
     history::HistoryPosition,
     layout::object_path,
     lease::{LeaseError, this_host},
@@ -326,18 +326,38 @@ impl Delivery<'_, '_> {
 
     /// Records the previous backup, and how this one relates to it.
     async fn link_to_previous(&self, manifest: &mut Manifest) {
-        let TargetWriter { target, repository, lease, .. } = self.writer;
+        let TargetWriter { repository, lease, .. } = self.writer;
         manifest.previous = lease.last_backup().await;
         let (mut previous, mut same_hash) = (None, None);
         if let Some(id) = manifest.previous {
-            let folder = object_path(&manifest.cluster, id, "");
-            previous = newest::read_manifest(&target.store, &folder).await.ok().flatten();
+            previous = self.read_manifest(id).await;
         }
         if let Some(previous) = &previous {
             same_hash = self.compare_data(manifest, previous).await;
         }
         manifest.conflicts_with = manifest.previous.filter(|_| same_hash == Some(false));
+        if let Some(previous) = previous.as_ref().filter(|_| manifest.conflicts_with.is_none()) {
+            manifest.conflicts_with = Box::pin(self.find_lost_conflict(manifest, previous)).await;
+        }
         Box::pin(repository.record_lineage(manifest, previous.as_deref(), same_hash)).await;
+    }
+
+    async fn read_manifest(&self, id: BackupId) -> Option<Box<Manifest>> {
+        let folder = object_path(&self.way.job.cluster, id, "");
+        newest::read_manifest(&self.writer.target.store, &folder).await.ok().flatten()
+    }
+
+    /// The backup before the last open loss, if the cluster does not have its data. An emptied etcd
+    /// that gets keys of the same lengths would otherwise pass for the lost volume.
+    async fn find_lost_conflict(
+        &self,
+        manifest: &Manifest,
+        previous: &Manifest,
+    ) -> Option<BackupId> {
+        let loss =
+            previous.lineage.as_ref()?.losses().list_open().rfind(|loss| loss.is_certain())?;
+        let lost = self.read_manifest(loss.before.backup).await?;
+        (self.compare_data(manifest, &lost).await == Some(false)).then_some(lost.id)
     }
 
     /// Whether the cluster had the previous backup's data. `None` if the manifests already show that

@@ -249,7 +249,8 @@ async fn read_lines(
     cluster: &ClusterName,
 ) -> Result<(Listing, Vec<Loss>, Option<SeveralLines>), Failure> {
     let listing = repository.backups(cluster).await?;
-    let (catalog, now) = (repository.history(cluster).await?, Timestamp::now());
+    let catalog = repository.history(cluster).await?;
+    let now = Timestamp::now();
     let (stretches, losses) = catalog.judge(&listing);
     let lines =
         catalog.find_several_lines(&listing, (&stretches, &losses), Some(&this_host()), now);
@@ -285,7 +286,8 @@ impl Confirmation {
 
     /// Stores the confirmation, and checks that it has left one line.
     async fn store(&self) -> Result<(), Failure> {
-        let (cluster, now) = (&self.cluster, Timestamp::now());
+        let cluster = &self.cluster;
+        let now = Timestamp::now();
         for OpenQuestion { opened, backup, .. } in &self.repositories {
             let id = backup.expect("only a dry run takes no backup");
             opened.note_began_anew(cluster, id, std::env::var("USER").ok(), now).await?;

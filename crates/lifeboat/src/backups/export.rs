@@ -3,7 +3,9 @@
 
 mod rewritten;
 
-use super::{args::spool_dir, encoding::usage, events::Show, show::plural};
+use super::{
+    args::spool_dir, encoding::usage, events::Show, restore::name_next_backup, show::plural,
+};
 use crate::{
     commands::findings::print_finding,
     context::{CommandContext, block_on},
@@ -178,14 +180,19 @@ impl ExportArgs {
         let is_for_stdout = self.is_for_stdout();
         // Nothing that is written for stdout has a name, so a signal may end the process.
         let interrupt = if is_for_stdout { Interrupt::default() } else { Interrupt::watch()? };
-        let manifest = point.in_repository().map(|point| &point.chosen.backup.manifest);
+        let chosen = point.in_repository().map(|point| point.chosen.clone());
+        let manifest = chosen.as_ref().map(|chosen| &chosen.backup.manifest);
         let (cluster, id) = manifest.map(|it| (it.cluster.clone(), it.id)).unzip();
-        let (snapshot, staged, mut rewritten) =
-            if self.format.is_some() || self.bump_revision.is_some() {
-                self.stage_rewritten(context, point, files, spool, &interrupt)?
-            } else {
-                block_on(interrupt.cut_short(self.stage_unchanged(point, spool)))?
-            };
+        let staging = if self.format.is_some() || self.bump_revision.is_some() {
+            self.stage_rewritten(context, point, files, spool, &interrupt)
+        } else {
+            block_on(interrupt.cut_short(self.stage_unchanged(point, spool)))
+        };
+        let (snapshot, staged, mut rewritten) = staging.map_err(|failure| match &chosen {
+            // With history, the damage may be in a segment, and that error has its own hint.
+            Some(chosen) if chosen.replay.is_none() => name_next_backup(failure, chosen),
+            _ => failure,
+        })?;
         if interrupt.is_requested() {
             return Err(Failure::interrupted());
         }

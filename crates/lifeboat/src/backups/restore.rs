@@ -61,7 +61,7 @@ pub(crate) struct RestoreArgs {
 }
 
 /// Damage is seen when a backup is read. Who needs a cluster back at night is then told which backup to take instead.
-fn name_next_backup(failure: Failure, chosen: &ChosenPoint) -> Failure {
+pub(super) fn name_next_backup(failure: Failure, chosen: &ChosenPoint) -> Failure {
     match chosen.next {
         _ if failure.exit == Exit::Damaged && chosen.replay.is_some() => Failure {
             help: Some(selection().complete("run `lifeboat verify {}` to mark the backup as damaged, then rerun this command to replay history from an earlier backup", &[chosen.backup.id().to_string()]
@@ -70,6 +70,13 @@ fn name_next_backup(failure: Failure, chosen: &ChosenPoint) -> Failure {
         },
         Some(id) if failure.exit == Exit::Damaged => Failure {
             help: Some(selection().complete("restore the next usable backup with --at {}, or run `lifeboat verify` to mark the damaged one so that it is skipped", &[id.to_string()]
+            )),
+            ..failure
+        },
+        None if failure.exit == Exit::Damaged => Failure {
+            help: Some(selection().complete(
+                "use another copy of the backup; run `lifeboat verify` to mark this one, so that `status` reports it",
+                &[],
             )),
             ..failure
         },

@@ -118,7 +118,11 @@ async fn neither_another_cluster_nor_a_deleted_schedule_deletes_backups() {
         let template = backup_of(&cluster.endpoints(), name, json!({ "deletionPolicy": "Delete" }));
         let spec = schedule(template, json!({ "retention": { "keepLast": 1 } }));
         world.make::<EtcdBackupSchedule>(name, spec).await;
-        back_up(&world, name, "1").await;
+        // The second schedule finds backups of its name, but none of its cluster.
+        let has_backup = |schedule: &EtcdBackupSchedule| {
+            schedule.status.as_ref().is_some_and(|status| status.last_success_backup.is_some())
+        };
+        world.wait_for(name, "backed up", has_backup).await;
     }
     judged(&world, "b", "ClusterNameShared", "ClusterNameShared,RetentionFailing").await;
     judged(&world, "a", "ClusterNameShared", "ClusterNameShared").await;

@@ -197,7 +197,14 @@ impl ScheduleActions<'_> {
         status
             .history
             .as_ref()
-            .map(|it| (it.timeline, it.holes, it.damaged_ranges, it.revision.is_some()))
+            .map(|history| {
+                (
+                    history.timeline,
+                    history.holes,
+                    history.damaged_ranges,
+                    history.revision.is_some(),
+                )
+            })
             .hash(&mut digest);
         for check in status.verify.iter().chain(&status.drill) {
             check.last.as_ref().map(|last| &last.job).hash(&mut digest);

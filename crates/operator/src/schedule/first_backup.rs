@@ -1,9 +1,11 @@
 //! What a new schedule does at once: it connects to its cluster, and takes the first backup.
 //!
-//! A cluster that already has backups gets none outside the schedule. The schedule may have been
-//! recreated after a disaster, for an etcd that is still empty.
+//! A cluster whose data the store already has gets none outside the schedule. The name alone does
+//! not show that: another cluster may have used it, or etcd may have been reinstalled.
 
-use super::{RETRY_INTERVAL, ScheduleDecision, apply::ScheduleActions, short_name};
+use super::{
+    RETRY_INTERVAL, ScheduleDecision, apply::ScheduleActions, open_repository, short_name,
+};
 use crate::{
     api::{EtcdBackupSchedule, EtcdBackupScheduleStatus},
     cluster::{ResolvedCluster, resolve_cluster},
@@ -30,7 +32,8 @@ impl ScheduleActions<'_> {
         protection: Option<&ClusterStatus>,
         now: Timestamp,
     ) -> Result<(), Failure> {
-        let (schedule, status) = (self.schedule, &decision.status);
+        let schedule = self.schedule;
+        let status = &decision.status;
         // A backup that is running or has failed reports its own obstacles.
         if !is_new(schedule, status)
             || status.active.is_some()
@@ -38,35 +41,41 @@ impl ScheduleActions<'_> {
         {
             return Ok(());
         }
-        if let Err(failure) = Box::pin(self.check_connection()).await {
-            decision.wake_in(RETRY_INTERVAL, now);
-            return Err(failure);
-        }
-        let has_no_backup =
-            protection.is_some_and(|verdict| verdict.find(FindingKind::NoBackup).is_some());
-        // Only a Job can show that a Job reaches etcd and the store.
-        let needs_backup = has_no_backup || schedule.spec.template.spec.runs_in_job();
-        // A capture takes the first backup itself, as its base.
-        if needs_backup && schedule.spec.history.is_none() {
+        let cluster = match Box::pin(self.check_connection()).await {
+            Ok(cluster) => cluster,
+            Err(failure) => {
+                decision.wake_in(RETRY_INTERVAL, now);
+                return Err(failure);
+            }
+        };
+        let needs_backup = match (cluster, protection) {
+            // A capture takes the first backup itself, as its base.
+            _ if schedule.spec.history.is_some() => false,
+            // Only a Job can show that a Job reaches etcd and the store.
+            (None, _) => true,
+            (Some(cluster), Some(verdict)) => Box::pin(self.lacks_backup(&cluster, verdict)).await,
+            (Some(_), None) => false,
+        };
+        if needs_backup {
             decision.create = Some(format!("{}-first", short_name(&schedule.name_any())));
         }
         Ok(())
     }
 
-    async fn check_connection(&self) -> Result<(), Failure> {
+    /// Returns the cluster, unless only a Job can connect to it.
+    async fn check_connection(&self) -> Result<Option<ResolvedCluster>, Failure> {
         let spec = &self.schedule.spec.template.spec;
         // A snapshot of a volume needs no running etcd.
         if spec.volume_snapshot.is_some() {
-            return Ok(());
+            return Ok(None);
         }
         let namespace = self.schedule.namespace().unwrap_or_default();
-        let ResolvedCluster { connector, endpoints } =
-            resolve_cluster(self.context, &namespace, &spec.cluster).await?;
+        let cluster = resolve_cluster(self.context, &namespace, &spec.cluster).await?;
         // A Job's pod can be on a network that the operator cannot reach.
         if spec.runs_in_job() {
-            return Ok(());
+            return Ok(None);
         }
-        let choice = etcd_live::choose(&connector, &endpoints).await;
+        let choice = etcd_live::choose(&cluster.connector, &cluster.endpoints).await;
         let choice = choice.map_err(|error| Failure::caused_by(&error))?;
         // etcd checks the user's role first, and then rejects the revision without hashing anything.
         match choice.candidates[0].connection.hash_kv(Revision(i64::MAX)).await {
@@ -76,7 +85,22 @@ impl ScheduleActions<'_> {
                     ..
                 },
             ) => Err(Failure::caused_by(&error)),
-            _ => Ok(()),
+            _ => Ok(Some(cluster)),
         }
+    }
+
+    /// Whether the store is known to have no backup that the running cluster continues.
+    async fn lacks_backup(&self, cluster: &ResolvedCluster, verdict: &ClusterStatus) -> bool {
+        let Some(last) = verdict.last_backup else {
+            return verdict.find(FindingKind::NoBackup).is_some();
+        };
+        let Ok((repository, name)) = open_repository(self.context, self.schedule).await else {
+            return false;
+        };
+        let ResolvedCluster { connector, endpoints } = cluster;
+        let since = last.name.started();
+        let found =
+            backup::has_backup_since(connector, endpoints, repository.store(), &name, since);
+        found.await != Some(true)
     }
 }

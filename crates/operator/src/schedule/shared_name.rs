@@ -103,7 +103,8 @@ impl SharedName {
         let shared = listing.find_shared_name(find_adopted(schedule))?;
         let own = find_own_backup(status);
         let is_concurrent = own.is_none_or(|own| shared.may_be_other(own));
-        let (catalog, losses) = (HistoryCatalog::default(), &listing.lineage.losses);
+        let catalog = HistoryCatalog::default();
+        let losses = &listing.lineage.losses;
         let lines = catalog.find_several_lines(listing, (&[], losses), None, Timestamp::now());
         let lines = lines.map(|lines| lines.summarize());
         Some(Self { latest: shared.latest, other: shared.other, is_concurrent, own, lines })

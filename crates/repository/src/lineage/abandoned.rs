@@ -45,7 +45,8 @@ pub(super) fn find_loss(
 
 /// The first backup with the timeline's cluster ID that was taken after the cluster had left it.
 fn find_first_elsewhere<'l>(end: &Stretch<'_>, listing: &'l Listing) -> Option<&'l Manifest> {
-    let (start, superseded) = (&end.timeline.start, end.timeline.superseded);
+    let start = &end.timeline.start;
+    let superseded = end.timeline.superseded;
     let last_base = end.last_base().manifest.position();
     let is_elsewhere = |backup: &&Manifest| match backup.history {
         Some(seen) if seen.timeline == start.id => {

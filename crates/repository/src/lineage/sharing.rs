@@ -198,7 +198,8 @@ impl Lineage {
         let ends = Vec::from_iter(current.filter_map(|stretch| {
             let (base, until) = (stretch.last_base().id(), stretch.until());
             let mut end = self.steps.iter().rfind(|step| step.id == base)?.clone();
-            (end.started, end.named) = (until, until);
+            end.started = until;
+            end.named = until;
             end.position = self.find_last_reached(stretch) + SignedDuration::from_nanos(1);
             Some(Step { previous: None, start: Start::History, ..end })
         }));

@@ -364,7 +364,8 @@ impl<'a> Tracer<'a> {
         let keys = Observation::of(last).compare_keys(&Observation::of(backup));
         let has_writes =
             last.etcd.count_keys().lasting() > 0 && keys.is_some_and(|keys| keys.shows_descent());
-        let (recovered, alone) = (self.state.recovered, &self.annotations.confirmed_alone);
+        let recovered = self.state.recovered;
+        let alone = &self.annotations.confirmed_alone;
         let confirmed = self.seen.iter().rfind(|seen| alone.contains(&seen.id));
         let settled = recovered.max(confirmed.map(|seen| seen.position()));
         if let Some(loss) = self.state.losses.0.iter_mut().rfind(|loss| loss.is_open())

@@ -181,11 +181,12 @@ fn member_that_is_forced_into_its_own_cluster_leaves_the_timeline_to_the_others(
         let flags = format!("--segment-age 1s --spool-dir {spool}");
         RunningCapture::start_at(&cluster, &cluster.client_url(member), &flags)
     };
-    let (forced, remaining) = (start(0), start(1));
+    let forced = start(0);
+    let remaining = start(1);
     let joint = write_on(&cluster, &remaining, 1, "joint");
 
     cluster.kill(0);
-    cluster.force_new_cluster(0);
+    cluster.force_new_cluster_apart(0);
     let put = |member, key: &str| {
         let try_put = || cluster.try_etcdctl_at(member, ["put", key, "value"]).code;
         until("a write", || try_put().filter(|code| *code == 0), String::new);
@@ -202,4 +203,29 @@ fn member_that_is_forced_into_its_own_cluster_leaves_the_timeline_to_the_others(
     let point = format!("{base}@{}", joint + 2);
     let keys = run(&cluster, &format!("inspect ls --at {point}")).ok().stdout;
     assert!(keys.contains("production/2") && !keys.contains("forced/"), "{keys}");
+}
+
+#[test]
+fn loss_ends_when_its_volume_returns_but_not_with_other_keys_of_the_same_lengths() {
+    for has_returned in [false, true] {
+        let mut cluster = start_cluster();
+        let backup = format!("backup {}", cluster.connection_flags().join(" "));
+        run(&cluster, &backup).ok();
+        cluster.stop_all();
+        cluster.set_data_aside();
+        cluster.start_all();
+        run(&cluster, &backup).ok();
+        if has_returned {
+            cluster.stop_all();
+            let data = cluster.set_data_aside();
+            std::fs::rename(cluster.folder().join("data.old.1"), data).unwrap();
+            cluster.start_all();
+        }
+        (0..10).for_each(|number| cluster.put(&format!("other/{number}"), "VALUE"));
+        for _ in 0..2 {
+            run(&cluster, &backup).ok();
+            let status = run(&cluster, "status");
+            assert_eq!(status.code == Some(0), has_returned, "{status}");
+        }
+    }
 }
