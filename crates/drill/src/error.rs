@@ -142,6 +142,7 @@ impl From<HistoryError> for DrillError {
             | HistoryError::AheadOfHistory(_)
             | HistoryError::Repository(RepositoryError::NoSuchMark { .. }) => DrillCause::NoPoint,
             HistoryError::Repository(_)
+            | HistoryError::OnlyBackup { .. }
             | HistoryError::Codec(_)
             | HistoryError::Fetch(FetchError::Codec(_) | FetchError::Store(_)) => {
                 DrillCause::RepositoryError

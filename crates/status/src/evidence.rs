@@ -262,7 +262,7 @@ impl Evidence {
         let results = || sample.backup.iter().chain(&sample.history);
         let fault = results().find_map(|result| result.clone().err());
         self.is_unreadable = fault.is_some();
-        self.findings.extend(fault);
+        self.findings.extend(fault.into_iter().chain(sample.files.clone()));
         let observation = match (&sample.backup, &sample.history) {
             _ if self.is_unreadable => return,
             (None, _) => Observation::Unavailable("the last backup is not usable".to_owned()),

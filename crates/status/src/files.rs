@@ -2,6 +2,7 @@
 
 use crate::{CheckKind, Evidence, Expectations, Finding, FindingKind, checks::Observation};
 use advice::advise;
+use etcd_live::Endpoint;
 use repository::{
     Manifest,
     listing::{FoundFiles, ListedBackup, Listing},
@@ -38,6 +39,23 @@ pub(crate) fn find_own<'l>(
     Some(of_this_config.max_by_key(|it| it.finished).unwrap_or(own))
 }
 
+/// The latest backup with files of each host that has not left the cluster.
+pub(crate) fn list_current<'l>(listing: &'l Listing, last: &ListedBackup) -> Vec<&'l ListedBackup> {
+    let mut backups = listing.list_host_files();
+    backups.retain(|files| !has_left(files, last));
+    backups
+}
+
+/// Whether the host of these files had a member, and has none in the `last` backup.
+fn has_left(files: &ListedBackup, last: &ListedBackup) -> bool {
+    let Some(address) = files.manifest.files_address() else { return false };
+    let has_member = |backup: &ListedBackup| {
+        let mut urls = backup.manifest.etcd.members.iter().flat_map(|it| &it.peer_urls);
+        urls.any(|url| url.parse::<Endpoint>().is_ok_and(|it| it.ip() == Some(address)))
+    };
+    has_member(files) && !has_member(last)
+}
+
 pub(crate) fn list_missing<'p>(
     backup: Option<&Manifest>,
     paths: &'p [PathBuf],
@@ -66,7 +84,11 @@ pub(crate) fn quote(paths: &[&PathBuf]) -> String {
 impl Evidence {
     /// Records whose files a recovery would find.
     pub(crate) fn observe_files(&mut self, listing: &Listing, last: &ListedBackup) {
-        let stored = listing.list_host_files();
+        let mut stored = list_current(listing, last);
+        // Earlier releases did not record the host.
+        if stored.is_empty() && last.manifest.include.is_some() {
+            stored.push(last);
+        }
         let oldest = stored.iter().map(|backup| backup.manifest.finished).min();
         let observation = match oldest {
             Some(time) => {

@@ -9,7 +9,7 @@ use crate::{
 use advice::advise;
 use backup::include::{FileSelection, FilesState, discover_files, list_hidden_files};
 use codec::SealError;
-use etcd_live::{Endpoint, one_line};
+use etcd_live::one_line;
 use jiff::{SignedDuration, Timestamp};
 use repository::{
     listing::{ListedBackup, Listing},
@@ -99,7 +99,7 @@ impl Evidence {
         cluster: &ClusterSettings,
         url: &str,
     ) {
-        let hosts = listing.list_host_files().into_iter().filter(|it| !has_left(it, last)).count();
+        let hosts = files::list_current(listing, last).len();
         let members = last.manifest.etcd.members.len();
         // The members of a Compose project share this host.
         let is_here =
@@ -240,16 +240,6 @@ impl Evidence {
             ),
         ));
     }
-}
-
-/// Whether the host of these files had a member, and has none in the `last` backup.
-fn has_left(files: &ListedBackup, last: &ListedBackup) -> bool {
-    let Some(address) = files.manifest.files_address() else { return false };
-    let has_member = |backup: &ListedBackup| {
-        let mut urls = backup.manifest.etcd.members.iter().flat_map(|it| &it.peer_urls);
-        urls.any(|url| url.parse::<Endpoint>().is_ok_and(|it| it.ip() == Some(address)))
-    };
-    has_member(files) && !has_member(last)
 }
 
 /// Returns a number that changes with the metadata of the cluster's files on this host, or with

@@ -1,22 +1,26 @@
 //! Reads a sample of what a restore of the latest point would read.
 //!
 //! A listing shows that objects exist. Only a read shows that the store hands them out, and which
-//! recipients a segment has. The sample is the first byte of the last backup, and both ends of the
-//! history after the latest base, which normally takes three requests. Permissions and keys change
-//! for all objects from some time on, so a change shows at one of the ends. Damage in between is
-//! for a verification to find.
+//! recipients a segment has. The sample is the first byte of the last backup and of each host's
+//! files, and both ends of the history after the latest base. Permissions and keys usually change
+//! for all objects from some time on, so a change shows at one of the ends. Once a drill or a
+//! verification has failed to read, every segment is opened. Damage in between is for a
+//! verification to find.
 
-use crate::{ClusterFacts, Finding, FindingKind, backups, history::advise_new_base};
+use crate::{ClusterFacts, Finding, FindingKind, backups, files, history::advise_new_base};
 use advice::{Explain, advise};
 use etcd_live::one_line;
+use futures::{StreamExt, TryStreamExt, future::join_all, stream};
 use jiff::Timestamp;
 use repository::{
     BackupId, Manifest, Repository, RepositoryError,
+    drills::DrillCause,
     history::{
         BlockError, ListedSegment, RevisionRange, SegmentName, Stretch, TimelineId, find_latest,
     },
+    listing::ListedBackup,
 };
-use stores::StoreError;
+use stores::{REQUESTS_PARALLEL, StoreError};
 use units::Revision;
 
 /// History with other recipients that continues for more segments is reported without reading on.
@@ -32,6 +36,8 @@ pub(crate) struct Sample {
     pub(crate) backup: Option<Result<(), Finding>>,
     /// `None` if the latest point needs no history.
     pub(crate) history: Option<Result<(), Finding>>,
+    /// Why a host's files cannot be read.
+    pub(crate) files: Option<Finding>,
     /// The latest base, if the history after it is encrypted to other recipients.
     pub(crate) base_with_other_keys: Option<BackupId>,
     /// Whether the last backup was pruned or re-encrypted after the listing.
@@ -55,6 +61,7 @@ impl Sample {
         let last = backups::find_last(&facts.listing, now);
         if let Some(last) = last.filter(|backup| backup.unfit_reason().is_none()) {
             sample.read_backup(repository, &last.manifest).await;
+            sample.files = open_files(repository, files::list_current(&facts.listing, last)).await;
         }
         let stretches = facts.catalog.stretches(&facts.listing);
         let has_no_later_backup = |stretch: &&Stretch<'_>| {
@@ -63,7 +70,10 @@ impl Sample {
             usable.all(|backup| backup.manifest.started <= stretch.until())
         };
         if let Some(stretch) = find_latest(&stretches).filter(has_no_later_backup) {
-            sample.read_history(repository, stretch).await;
+            // Opening a file costs no request.
+            let opens_all = repository.store().is_directory()
+                || has_failed_to_read(facts, stretch.last_base().manifest.started);
+            sample.read_history(repository, stretch, opens_all).await;
         }
         sample
     }
@@ -80,10 +90,16 @@ impl Sample {
         }
     }
 
-    async fn read_history(&mut self, repository: &Repository, stretch: &Stretch<'_>) {
+    async fn read_history(
+        &mut self,
+        repository: &Repository,
+        stretch: &Stretch<'_>,
+        opens_all: bool,
+    ) {
         let base = &stretch.last_base().manifest;
         let needed = RevisionRange { after: base.etcd.revision, ..stretch.revisions };
-        let mut result = read_ends(repository, base, &stretch.timeline.segments, needed).await;
+        let mut result =
+            read_segments(repository, base, &stretch.timeline.segments, needed, opens_all).await;
         // The names may be those of a summary, or the segments may have been merged since.
         for _ in 0..LISTINGS_MAX {
             if !result.as_ref().is_err_and(HistoryFault::is_missing) {
@@ -91,7 +107,7 @@ impl Sample {
             }
             let timeline = stretch.timeline.start.id;
             result = match list_segments(repository, base, timeline, needed).await {
-                Ok(segments) => read_ends(repository, base, &segments, needed).await,
+                Ok(segments) => read_segments(repository, base, &segments, needed, opens_all).await,
                 Err(error) => Err(HistoryFault::Unreadable(error)),
             };
         }
@@ -114,6 +130,27 @@ impl HistoryFault {
     fn is_missing(&self) -> bool {
         matches!(self, Self::Unreadable(RepositoryError::Store(error)) if error.is_not_found())
     }
+}
+
+/// Whether a drill or a verification since that time could not read something.
+pub(crate) fn has_failed_to_read(facts: &ClusterFacts, since: Timestamp) -> bool {
+    let drill = facts.drills.last_drill().filter(|drill| drill.started >= since);
+    let check = facts.listing.checks.last().filter(|check| check.at >= since);
+    drill.is_some_and(|drill| drill.cause == Some(DrillCause::RepositoryError))
+        || check.is_some_and(|check| check.incomplete)
+}
+
+async fn open_files(repository: &Repository, backups: Vec<&ListedBackup>) -> Option<Finding> {
+    let paths: Vec<_> =
+        backups.iter().filter_map(|backup| backup.manifest.include_path()).collect();
+    let opened: Vec<_> = paths.iter().map(|path| repository.store().check_readable(path)).collect();
+    // The listing reports a missing object, so this one has been pruned since.
+    let mut errors = join_all(opened).await.into_iter().filter_map(Result::err);
+    let error = errors.find(|error| !error.is_not_found())?;
+    Some(Finding {
+        kind: FindingKind::IncludeMissing,
+        ..report_unreadable("the included files", &error)
+    })
 }
 
 fn report_unreadable(what: &str, error: &(impl Explain + 'static)) -> Finding {
@@ -141,11 +178,12 @@ async fn list_segments(
     Ok(catalog.timeline(timeline).map(|found| found.segments.clone()).unwrap_or_default())
 }
 
-async fn read_ends(
+async fn read_segments(
     repository: &Repository,
     base: &Manifest,
     segments: &[ListedSegment],
     needed: RevisionRange,
+    opens_all: bool,
 ) -> Result<(), HistoryFault> {
     let mut reader = SegmentReader::new(repository, base, segments);
     if needed.is_empty() {
@@ -154,8 +192,7 @@ async fn read_ends(
     }
     reader.read_from(needed.first(), needed.last).await?;
     reader.read_from(needed.last, needed.last).await?;
-    // Opening a file costs no request, and a capture that another user ran may have left any.
-    if repository.store().is_directory() {
+    if opens_all {
         let is_needed = |segment: &&ListedSegment| segment.name.revisions.last > needed.after;
         reader.open(segments.iter().filter(is_needed)).await?;
     }
@@ -192,11 +229,11 @@ impl<'a> SegmentReader<'a> {
     ) -> Result<(), HistoryFault> {
         let path = |segment: &ListedSegment| segment.name.path(&self.base.cluster);
         let paths: Vec<_> = segments.into_iter().map(path).collect();
-        for path in paths {
-            let opened = self.repository.store().check_readable(&path).await;
-            opened.map_err(|error| HistoryFault::Unreadable(error.into()))?;
-        }
-        Ok(())
+        let store = self.repository.store();
+        let opened =
+            stream::iter(paths).map(|path| async move { store.check_readable(&path).await });
+        let result: Result<(), _> = opened.buffered(REQUESTS_PARALLEL).try_collect().await;
+        result.map_err(|error| HistoryFault::Unreadable(error.into()))
     }
 
     /// Reads a revision. Follows blocks with other recipients for as long as a second capture has

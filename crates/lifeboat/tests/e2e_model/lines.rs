@@ -44,7 +44,11 @@ impl World {
             self.log(&format!("== {event:?}"));
             match event {
                 Event::Revert | Event::Rebuild => self.lose_writes(event),
-                Event::WrongClock => self.back_up_with_wrong_clock(),
+                Event::WrongClock => {
+                    let hours = self.pick(vec![8, 48]).unwrap();
+                    self.back_up_with_wrong_clock(hours);
+                    self.back_up_with_wrong_clock(-hours);
+                }
                 Event::Clone => self.run_clone(),
             }
             self.restart_capture();
@@ -95,8 +99,8 @@ impl World {
         }
     }
 
-    fn back_up_with_wrong_clock(&mut self) {
-        let hours = self.pick(vec![8, -8, 48, -48]).unwrap();
+    fn back_up_with_wrong_clock(&mut self, hours: i64) {
+        self.write_and_store();
         let has_capture = self.capture.is_some();
         if has_capture {
             self.toggle_capture();
@@ -107,8 +111,13 @@ impl World {
         if has_capture {
             self.toggle_capture();
         }
-        self.write_and_store();
-        self.restart_capture();
+        // Each restart of the capture compares its history with the misdated backup.
+        for _ in 0..2 {
+            self.write_all_keys();
+            self.back_up(None);
+            self.mark();
+            self.restart_capture();
+        }
         self.write_and_store();
         self.expect_state("", self.model.current());
         self.expect_no_finding();

@@ -144,7 +144,11 @@ fn older_import_changes_neither_status_nor_latest() {
     );
 
     let observe = || {
-        let status = host.ssh("lifeboat status --json").json()["clusters"].clone();
+        let mut status = host.ssh("lifeboat status --json").json()["clusters"].clone();
+        // The evidence for the other checks is collected by each run.
+        for check in &mut status[0]["checks"].as_array_mut().unwrap()[1..] {
+            check["evidence_time"].take();
+        }
         (status, host.ssh("lifeboat show --json").json()["manifest"]["id"].clone())
     };
     let before = observe();

@@ -2,9 +2,9 @@
 
 use std::process::Command;
 
-use testbed::{Emulator, Fault, FaultProxy, Identity, Run, S3};
+use testbed::{Cluster, Emulator, Etcd, Fault, FaultProxy, Identity, Run, S3, Security};
 
-use crate::e2e_repository::{Repo, snapshot};
+use crate::e2e_repository::{Repo, snapshot, text};
 
 #[test]
 fn s3_keeps_small_objects_in_the_default_class() {
@@ -33,16 +33,22 @@ fn gcs_keeps_small_objects_in_the_default_class() {
 
 /// S3 lists an archived object as usual, and responds to a read with 403.
 #[test]
-fn backup_that_the_store_does_not_hand_out_is_not_protected() {
+fn backup_or_files_that_the_store_does_not_hand_out_are_not_protected() {
     let s3 = S3::start();
-    Repo::s3(s3.url("")).backup(&snapshot()).ok();
-    let proxy = FaultProxy::before(s3.endpoint(), |request| match request.is("GET", "/db.zst") {
-        true => Fault::Answer(403),
-        false => Fault::Pass,
-    });
-    let status = |url: String| Repo::s3(url).run(["status", "--json", "--stale-after", "36500d"]);
-    status(s3.url("")).ok();
-    let entry = &status(s3.url_through(&proxy.url(), "")).code_is(1).json()["clusters"][0];
-    assert_eq!(entry["checks"][1]["result"], "failed", "{entry}");
-    assert!(entry["restorable_until"].is_null(), "{entry}");
+    let cluster = Cluster::builder(Etcd::V3_6).security(Security::Plain).members(1).start();
+    let files = tempfile::NamedTempFile::new().unwrap();
+    let endpoints = cluster.endpoints();
+    let flags = ["--cluster", "prod", "--include-unencrypted", "--include", text(files.path())];
+    Repo::s3(s3.url("")).run([&["backup", "--endpoints", &endpoints], &flags[..]].concat()).ok();
+    Repo::s3(s3.url("")).run(["status"]).ok();
+    for (object, check) in [("/db.zst", "readable"), ("/include.tar.zst", "files")] {
+        let proxy = FaultProxy::before(s3.endpoint(), move |request| {
+            if request.is("GET", object) { Fault::Answer(403) } else { Fault::Pass }
+        });
+        let denied = Repo::s3(s3.url_through(&proxy.url(), ""));
+        let report = denied.run(["status", "--json"]).code_is(1).json();
+        let checks = report["clusters"][0]["checks"].as_array().unwrap();
+        let failed = checks.iter().filter(|check| check["result"] == "failed");
+        assert_eq!(Vec::from_iter(failed.map(|check| &check["name"])), [check], "{report}");
+    }
 }

@@ -83,8 +83,7 @@ http: {{listen: '127.0.0.1:0'}}
     let settings = Settings::new(&yaml);
     let mut daemon = Daemon::start(&settings);
     daemon.wait_for_metric("lifeboat_backups_total{cluster=\"c\",repository=\"disk\"} 1");
-    daemon.wait_for_log("/bin/false");
-    assert!(daemon.said().contains("drill skipped: "), "{}", daemon.said());
+    daemon.wait_for_log("drill skipped: the point contains no Kubernetes objects");
     assert!(!daemon.said().contains("drill failed"), "{}", daemon.said());
     let status = || lifeboat().run(["status", "--json", "--config", text(&settings.file())]);
     let entry = &status().ok().json()["clusters"][0];

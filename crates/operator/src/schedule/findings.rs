@@ -306,6 +306,10 @@ impl ScheduleActions<'_> {
 
 pub(super) fn explain(finding: &Finding) -> String {
     match in_objects(&finding.help) {
+        // That hint is about the daemon.
+        _ if finding.kind == FindingKind::NoBackup => {
+            format!("{}; see the {READY} condition", finding.message)
+        }
         help if help.is_empty() => finding.message.clone(),
         help => format!("{}; {help}", finding.message),
     }

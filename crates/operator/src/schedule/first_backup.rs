@@ -41,6 +41,12 @@ impl ScheduleActions<'_> {
         {
             return Ok(());
         }
+        // The store's last check can be ten minutes old, and only that check tries to write.
+        if schedule.status.as_ref().is_none_or(|status| status.next_schedule_time.is_none()) {
+            let namespace = schedule.namespace().unwrap_or_default();
+            let store = &schedule.spec.template.spec.store_name;
+            self.context.store_rechecks.request_check(&namespace, store);
+        }
         let cluster = match Box::pin(self.check_connection()).await {
             Ok(cluster) => cluster,
             Err(failure) => {
@@ -89,10 +95,10 @@ impl ScheduleActions<'_> {
         }
     }
 
-    /// Whether the store is known to have no backup that the running cluster continues.
+    /// Whether the store is known to have no usable backup that the running cluster continues.
     async fn lacks_backup(&self, cluster: &ResolvedCluster, verdict: &ClusterStatus) -> bool {
-        let Some(last) = verdict.last_backup else {
-            return verdict.find(FindingKind::NoBackup).is_some();
+        let Some(last) = verdict.last_backup.filter(|_| verdict.restorable_until.is_some()) else {
+            return verdict.find(FindingKind::RepositoryError).is_none();
         };
         let Ok((repository, name)) = open_repository(self.context, self.schedule).await else {
             return false;

@@ -1,7 +1,7 @@
 //! The list of checks: what each needs, and that nothing but evidence improves the verdict.
 
 use super::*;
-use crate::checks::Observation;
+use crate::{checks::Observation, sample::has_failed_to_read};
 use advice::Advice;
 use proptest::{prelude::*, sample::select};
 use std::{collections::BTreeSet, fs};
@@ -67,6 +67,25 @@ async fn failed_read_of_the_backup_or_of_any_segment_in_a_directory_is_a_problem
     for (number, operation) in reads {
         faults.fail_at(faults.operations() + number);
         assert_eq!(stored.findings(HISTORY).await, ["repository_error"], "{operation}");
+    }
+}
+
+#[tokio::test]
+async fn drill_or_verification_that_failed_to_read_widens_the_sample_until_the_next_base() {
+    for failed in ["nothing", "drill", "verification"] {
+        let (stored, _) = store_history().await;
+        let prod = "prod".parse().unwrap();
+        let base = BackupId::new(10, before(HOUR));
+        if failed == "drill" {
+            stored.drilled(base, 5, Some(DrillCause::RepositoryError)).await;
+        } else {
+            let mut record = CheckRecord::new(before(5), None, vec![base], Vec::new());
+            record.incomplete = failed == "verification";
+            stored.repository.record_check(&prod, &record).await.unwrap();
+        }
+        let facts = read_facts(&stored.repository, &prod).await.unwrap();
+        assert_eq!(has_failed_to_read(&facts, before(HOUR)), failed != "nothing", "{failed}");
+        assert!(!has_failed_to_read(&facts, before(1)), "a later base needs other segments");
     }
 }
 

@@ -198,7 +198,9 @@ fn member_that_is_forced_into_its_own_cluster_leaves_the_timeline_to_the_others(
     forced.stop();
     remaining.stop();
 
-    let first = &read_status(&cluster)["timelines"][0];
+    let status = read_status(&cluster);
+    let mut timelines = status["timelines"].as_array().unwrap().iter();
+    let first = timelines.find(|timeline| timeline["number"] == 1).unwrap();
     let base = first["stretches"][0]["bases"][0].as_str().unwrap_or_else(|| panic!("{first}"));
     let point = format!("{base}@{}", joint + 2);
     let keys = run(&cluster, &format!("inspect ls --at {point}")).ok().stdout;

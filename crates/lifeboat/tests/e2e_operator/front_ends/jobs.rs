@@ -99,7 +99,9 @@ fn verify_by_daemon(cell: &Cell<'_>) -> &'static str {
 
 async fn verify_by_operator(cell: &Cell<'_>) -> &'static str {
     let Cell { world, name, .. } = cell;
-    cell.create_schedule(json!({ "verify": { "schedule": testbed::distant_schedule() } })).await;
+    // An active schedule would take a first backup, because etcd does not have a falsified HashKV.
+    let verify = json!({ "schedule": testbed::distant_schedule() });
+    cell.create_schedule(json!({ "verify": verify, "suspend": true })).await;
     world.kubectl(&["annotate", "etcdbackupschedule", name, "lifeboat.dev/verify-now=1"]);
     pods::run(world, &pods::job(world, name).await, "/no-volume", world.folder()).await;
     let status = cell.wait_for_schedule(|it| json!(it.verify)["last"].is_object()).await;
