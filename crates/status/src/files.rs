@@ -46,6 +46,18 @@ pub(crate) fn list_current<'l>(listing: &'l Listing, last: &ListedBackup) -> Vec
     backups
 }
 
+/// The backups whose files a recovery would extract. Files that a flag has selected belong to no
+/// host, so only the latest ones count.
+pub(crate) fn list_needed<'l>(listing: &'l Listing, last: &ListedBackup) -> Vec<&'l Manifest> {
+    let of_hosts = list_current(listing, last);
+    if of_hosts.is_empty() {
+        return Vec::from_iter(
+            listing.list_with_files().into_iter().max_by_key(|files| files.finished),
+        );
+    }
+    of_hosts.into_iter().map(|backup| &backup.manifest).collect()
+}
+
 /// Whether the host of these files had a member, and has none in the `last` backup.
 fn has_left(files: &ListedBackup, last: &ListedBackup) -> bool {
     let Some(address) = files.manifest.files_address() else { return false };
@@ -84,12 +96,8 @@ pub(crate) fn quote(paths: &[&PathBuf]) -> String {
 impl Evidence {
     /// Records whose files a recovery would find.
     pub(crate) fn observe_files(&mut self, listing: &Listing, last: &ListedBackup) {
-        let mut stored = list_current(listing, last);
-        // Earlier releases did not record the host.
-        if stored.is_empty() && last.manifest.include.is_some() {
-            stored.push(last);
-        }
-        let oldest = stored.iter().map(|backup| backup.manifest.finished).min();
+        let stored = list_needed(listing, last);
+        let oldest = stored.iter().map(|backup| backup.finished).min();
         let observation = match oldest {
             Some(time) => {
                 let hosts = match stored.len() {

@@ -18,7 +18,6 @@ use repository::{
     history::{
         BlockError, ListedSegment, RevisionRange, SegmentName, Stretch, TimelineId, find_latest,
     },
-    listing::ListedBackup,
 };
 use stores::{REQUESTS_PARALLEL, StoreError};
 use units::Revision;
@@ -61,7 +60,7 @@ impl Sample {
         let last = backups::find_last(&facts.listing, now);
         if let Some(last) = last.filter(|backup| backup.unfit_reason().is_none()) {
             sample.read_backup(repository, &last.manifest).await;
-            sample.files = open_files(repository, files::list_current(&facts.listing, last)).await;
+            sample.files = open_files(repository, files::list_needed(&facts.listing, last)).await;
         }
         let stretches = facts.catalog.stretches(&facts.listing);
         let has_no_later_backup = |stretch: &&Stretch<'_>| {
@@ -140,9 +139,8 @@ pub(crate) fn has_failed_to_read(facts: &ClusterFacts, since: Timestamp) -> bool
         || check.is_some_and(|check| check.incomplete)
 }
 
-async fn open_files(repository: &Repository, backups: Vec<&ListedBackup>) -> Option<Finding> {
-    let paths: Vec<_> =
-        backups.iter().filter_map(|backup| backup.manifest.include_path()).collect();
+async fn open_files(repository: &Repository, backups: Vec<&Manifest>) -> Option<Finding> {
+    let paths: Vec<_> = backups.iter().filter_map(|backup| backup.include_path()).collect();
     let opened: Vec<_> = paths.iter().map(|path| repository.store().check_readable(path)).collect();
     // The listing reports a missing object, so this one has been pruned since.
     let mut errors = join_all(opened).await.into_iter().filter_map(Result::err);

@@ -106,6 +106,12 @@ async fn new_schedule_checks_its_cluster_and_takes_a_backup_only_if_there_is_non
     world.make::<EtcdBackupSchedule>("dead", schedule(dead, json!({}))).await;
     judged(&world, "dead", "Cluster", "").await;
     assert_eq!(world.manifests("new").len(), 1);
+
+    world.remove::<EtcdBackupSchedule>("again").await;
+    world.s3.delete(&world.manifests("new")[0].replace("manifest.json", "db.zst"));
+    let correct = backup_of(&cluster.endpoints(), "s3", json!({}));
+    world.make::<EtcdBackupSchedule>("repairs", schedule(correct, json!({}))).await;
+    world.wait_for_event("repairs", "Created").await;
 }
 
 #[tokio::test]
