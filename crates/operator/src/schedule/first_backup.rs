@@ -14,6 +14,7 @@ use crate::{
 use etcd_live::{LiveError, Refusal};
 use jiff::Timestamp;
 use kube::ResourceExt;
+use repository::listing::NAME_DELAY_MAX;
 use status::{ClusterStatus, FindingKind};
 use units::Revision;
 
@@ -104,7 +105,8 @@ impl ScheduleActions<'_> {
             return false;
         };
         let ResolvedCluster { connector, endpoints } = cluster;
-        let since = last.name.started();
+        // A backup can have started before the time in its name.
+        let since = last.name.started() - NAME_DELAY_MAX;
         let found =
             backup::has_backup_since(connector, endpoints, repository.store(), &name, since);
         found.await != Some(true)
