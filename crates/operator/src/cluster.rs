@@ -15,13 +15,14 @@ use crate::{
     help::in_objects,
     secrets,
 };
-use etcd_live::{ConnectOptions, Connector, Endpoint, TlsOptions};
+use etcd_live::{ConnectOptions, Connection, Connector, Endpoint, LiveError, TlsOptions};
 use k8s_openapi::api::{
     apps::v1::{StatefulSet, StatefulSetSpec},
     core::v1::{EndpointAddress, Endpoints},
     discovery::v1::EndpointSlice,
 };
 use kube::{Api, api::ListParams};
+use units::Revision;
 
 /// The label of an EndpointSlice that names its Service.
 const SERVICE_NAME: &str = "kubernetes.io/service-name";
@@ -50,6 +51,13 @@ pub async fn resolve_cluster(
     // The members come last, so that a missing Secret is reported even if no pod runs.
     let urls = member_urls(context, namespace, cluster, MemberChoice::Ready).await?;
     Ok(ResolvedCluster { connector, endpoints: parse_endpoints(&urls)? })
+}
+
+/// Makes a request that needs the root role, but no work: etcd checks the user's role first, and
+/// then rejects the revision without hashing anything. Unlike `Connection::lacks_root_role`, this
+/// returns the error, for a condition to show.
+pub(crate) async fn probe_root_role(connection: &Connection) -> Result<(), LiveError> {
+    connection.hash_kv(Revision::MAX).await.map(drop)
 }
 
 pub(crate) fn build_connector(

@@ -6,7 +6,7 @@
 use super::{decide::wanted_replicas, template_etcd::TemplateEtcd};
 use crate::{
     api::{EtcdRestore, StatefulSetTarget, VolumeStatus},
-    cluster::{ResolvedCluster, resolve_cluster},
+    cluster::{ResolvedCluster, probe_root_role, resolve_cluster},
     context::OperatorContext,
     failure::{ConditionReason, Failure},
 };
@@ -88,8 +88,7 @@ async fn query_member(
     found.served = vec![(status.header.cluster_id.to_string(), found.revision)];
     found.database_bytes = status.db_size.try_into().unwrap_or_default();
     found.members = connection.members().await?.members;
-    // etcd checks the user's role first, and then rejects the revision without hashing anything.
-    connection.hash_kv(Revision(i64::MAX)).await.map(drop)
+    probe_root_role(&connection).await
 }
 
 fn classify(endpoint: &Endpoint, error: &LiveError) -> Contact {

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     api::{EtcdBackupSchedule, EtcdBackupScheduleStatus},
-    cluster::{ResolvedCluster, resolve_cluster},
+    cluster::{ResolvedCluster, probe_root_role, resolve_cluster},
     failure::Failure,
 };
 use etcd_live::{LiveError, Refusal};
@@ -16,7 +16,6 @@ use jiff::Timestamp;
 use kube::ResourceExt;
 use repository::listing::NAME_DELAY_MAX;
 use status::{ClusterStatus, FindingKind};
-use units::Revision;
 
 /// Whether the schedule is active, and none of its backups has succeeded yet.
 pub(super) fn is_new(schedule: &EtcdBackupSchedule, status: &EtcdBackupScheduleStatus) -> bool {
@@ -84,8 +83,7 @@ impl ScheduleActions<'_> {
         }
         let choice = etcd_live::choose(&cluster.connector, &cluster.endpoints).await;
         let choice = choice.map_err(|error| Failure::caused_by(&error))?;
-        // etcd checks the user's role first, and then rejects the revision without hashing anything.
-        match choice.candidates[0].connection.hash_kv(Revision(i64::MAX)).await {
+        match probe_root_role(&choice.candidates[0].connection).await {
             Err(
                 error @ LiveError::Refused {
                     refusal: Refusal::UserWanted | Refusal::PermissionDenied,
