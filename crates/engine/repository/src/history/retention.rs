@@ -37,6 +37,7 @@ pub(crate) struct OldHistory {
 
 /// Lists the last backups of the latest history that are ahead of it, as a clone's are. A restore
 /// skips them, so it needs an earlier base. Nothing is read if `decisions` keep all bases.
+/// The search has no limit, because the only usable base may be the oldest.
 pub(crate) async fn list_doubted_bases(
     repository: &Repository,
     catalog: &HistoryCatalog,

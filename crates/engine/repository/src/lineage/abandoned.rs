@@ -11,7 +11,7 @@ use crate::{
 };
 
 impl HistoryEnd {
-    fn of(end: &Stretch<'_>) -> Self {
+    pub(super) fn of(end: &Stretch<'_>) -> Self {
         let (timeline, revision) = (end.timeline.start.id, end.revisions.last);
         Self { timeline, revision, until: Some(end.until()) }
     }

@@ -83,12 +83,17 @@ pub(crate) fn find_losses(
 
 /// Whether the restore that has ended the loss omitted the end of the history before it.
 fn is_restored_in_part(loss: &Loss, listing: &Listing) -> bool {
-    let mut manifests = listing.backups.iter().map(|backup| &backup.manifest);
-    let first = manifests.find(|backup| Some(backup.position()) == loss.restored);
+    let Some(restored) = loss.restored.filter(|time| listing.lineage.recovered == Some(*time))
+    else {
+        return false;
+    };
+    // Retention may have deleted the first backup after the restore. Later ones have its origin.
+    let manifests = listing.backups.iter().map(|backup| &backup.manifest);
+    let later = manifests.filter(|backup| backup.position() >= restored);
+    let first = later.min_by_key(|backup| backup.position());
     let origin = first.and_then(|backup| backup.etcd.profile.as_ref()?.restore);
     let omits_history = loss.before.revision..loss.last_good_revision();
-    listing.lineage.recovered == loss.restored
-        && origin.is_some_and(|origin| omits_history.contains(&origin.from))
+    origin.is_some_and(|origin| omits_history.contains(&origin.from))
 }
 
 /// Whether the data from before the loss was still recorded after the first backup of other data.
@@ -127,7 +132,7 @@ fn find_end(loss: &Loss, listing: &Listing, stretches: &[Stretch<'_>]) -> Option
         && !stretch.has_base(loss.after.backup)
         && (loss.evidence != Evidence::Keys || stretch.timeline.superseded.is_some());
     let end = if loss.is_certain() || is_replaced {
-        HistoryEnd { timeline, revision, until: Some(stretch.until()) }
+        HistoryEnd::of(stretch)
     } else if stretch.has_base(loss.after.backup) {
         HistoryEnd { timeline, revision: Revision(loss.after.revision.0 - 1), until: None }
     } else {

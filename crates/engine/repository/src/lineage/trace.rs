@@ -433,7 +433,13 @@ impl<'a> Tracer<'a> {
             losses.drain(..=last);
         }
         let alone = &self.annotations.confirmed_alone;
-        losses.retain(|loss| !loss.has_expired(now) && !alone.contains(&loss.after.backup));
+        // Only history shows that a restore was incomplete, and the loss then keeps its pins.
+        let is_pinned = |loss: &Loss| {
+            let mut pinned = self.annotations.pinned.iter();
+            pinned.any(|pinned| pinned.after.backup == loss.after.backup)
+        };
+        losses.retain(|loss| !loss.has_expired(now) || is_pinned(loss));
+        losses.retain(|loss| !alone.contains(&loss.after.backup));
     }
 }
 

@@ -278,9 +278,13 @@ fn loss_stays_reported_after_a_restore_that_omits_the_end_of_history() {
     cluster.set_data_aside();
     run(&cluster, &format!("restore --all-members data --at revision:{first}")).ok();
     cluster.start_all();
-    run(&cluster, &format!("backup {flags}")).ok();
-    let status = run(&cluster, "status");
-    assert!(status.code != Some(0) && status.stdout.contains("revision_fell"), "{status}");
+    for round in 0..6 {
+        cluster.put("round", &round.to_string());
+        run(&cluster, &format!("backup {flags}")).ok();
+        run(&cluster, "prune --keep-last 1").ok();
+        let status = run(&cluster, "status");
+        assert!(status.code != Some(0) && status.stdout.contains("revision_fell"), "{status}");
+    }
 
     run(&cluster, &format!("confirm --yes {flags}")).ok();
     assert!(!run(&cluster, "status").stdout.contains("revision_fell"));

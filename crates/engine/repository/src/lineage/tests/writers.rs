@@ -230,6 +230,20 @@ fn losses_last_until_they_are_restored_or_confirmed() {
 }
 
 #[test]
+fn a_restored_loss_stays_in_the_records_while_it_is_pinned() {
+    let mut site = Site::run("good save empty beats b", false);
+    site.annotations.pinned = site.trace().losses.0;
+    ["restore", "b", "month", "b"].into_iter().for_each(|word| site.take(word));
+    let losses = site.trace().losses;
+    assert_eq!(Vec::from_iter(losses.0.iter().map(|loss| Some(loss.before.backup))), [site.good]);
+    assert_eq!(losses.list_held(site.now()).count(), 0, "without history, the pins are released");
+
+    site.annotations.pinned.clear();
+    site.take("b");
+    assert!(site.trace().losses.is_empty());
+}
+
+#[test]
 fn a_restore_is_compared_with_the_start_of_an_unconfirmed_decline() {
     for (script, is_compared) in [
         ("good delete-some b b b b", true),
