@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use testbed::{Etcd, EtcdOnHosts, Run};
+use testbed::{Etcd, EtcdOnHosts, Host, Run};
 
 use crate::e2e_recover::{Gate, Scene, WatchedRun, is_step};
 
@@ -22,13 +22,13 @@ fn once_while_the_db_arrives(scene: &Scene, index: usize, fault: &str) {
 /// Starts a run, and kills it when the first host is about to run this command.
 #[track_caller]
 fn kill_run_before(scene: &Scene, program: &str, arguments: &str) -> Run {
-    let gate = Gate::before(&scene.hosts[0], program, arguments);
-    let mut run = WatchedRun::start(&mut scene.run_though_healthy());
-    gate.wait();
-    run.kill();
-    let ended = run.end();
-    gate.open();
-    ended
+    Gate::before(&scene.hosts[0], program, arguments).kill_there(&mut scene.run_though_healthy())
+}
+
+/// Makes runs fail with their data in place, until `/usr/local/bin/touch` is removed.
+pub(super) fn fail_the_start(host: &Host) {
+    let script = "#!/bin/sh\ncase $1 in */started) exit 1 ;; esac\nexec /usr/bin/touch \"$@\"\n";
+    host.write_script("/usr/local/bin/touch", script);
 }
 
 #[track_caller]
@@ -116,9 +116,7 @@ fn staged_data_that_has_changed_is_sent_again_when_the_run_resumes() {
 fn a_database_that_has_changed_in_place_ends_the_resumed_run_before_etcd_starts() {
     let scene = Scene::without_clients(EtcdOnHosts::builder(Etcd::V3_6));
     let host = &scene.hosts[0];
-    let fail_the_start =
-        "#!/bin/sh\ncase $1 in */started) exit 1 ;; esac\nexec /usr/bin/touch \"$@\"\n";
-    host.write_script("/usr/local/bin/touch", fail_the_start);
+    fail_the_start(host);
     Run::of(&mut scene.run_though_healthy()).code_is(1).stderr_has(&["Start all members"]);
     host.ssh("rm /usr/local/bin/touch");
     host.ssh("echo damage >>$(find /var/lib -path '*/member/snap/db')");

@@ -394,6 +394,17 @@ impl<'h> Gate<'h> {
         until("a command that is held back", waits, || self.program.clone());
     }
 
+    /// Starts a run, and kills it when it is held back.
+    #[track_caller]
+    fn kill_there(self, command: &mut Command) -> Run {
+        let mut run = WatchedRun::start(command);
+        self.wait();
+        run.kill();
+        let ended = run.end();
+        self.open();
+        ended
+    }
+
     /// Lets others pass from now on.
     fn stop_holding(&self) {
         std::fs::remove_file(self.host.path(&self.program)).unwrap();

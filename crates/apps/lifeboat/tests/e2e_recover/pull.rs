@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicI32, Ordering};
 
 use testbed::{Etcd, EtcdOnHosts, Fault, FaultProxy, Host, Identity, Run, S3, until};
 
+use crate::e2e_recover::faults::fail_the_start;
 use crate::e2e_recover::secrets::{assert_not_in_process_list, find_files_with};
 use crate::e2e_recover::{Gate, Scene, WatchedRun, lifeboat};
 
@@ -122,18 +123,11 @@ fn a_resumed_run_checks_the_data_that_hosts_have_fetched() {
     let count_reads =
         || proxy.seen().iter().filter(|(request, _)| request.is("GET", "/db.")).count();
     let host = &scene.hosts[0];
-    let stop = Gate::before(host, "systemctl", "stop*");
-    let mut run = WatchedRun::start(&mut recover());
-    stop.wait();
-    run.kill();
-    run.end();
-    stop.open();
+    Gate::before(host, "systemctl", "stop*").kill_there(&mut recover());
 
     // Staged data is fetched again.
     host.ssh("echo damage >>$(find /var/lib -path '*.new/*' -name db)");
-    let fail_the_start =
-        "#!/bin/sh\ncase $1 in */started) exit 1 ;; esac\nexec /usr/bin/touch \"$@\"\n";
-    host.write_script("/usr/local/bin/touch", fail_the_start);
+    fail_the_start(host);
     let reads = count_reads();
     Run::of(&mut recover()).code_is(1).stderr_has(&["Start all members"]);
     assert!(count_reads() > reads);
@@ -156,12 +150,7 @@ fn resumed_run_of_an_earlier_release_keeps_its_raft_counters() {
         command
     };
     scene.lose_all_members();
-    let claim = Gate::before(&scene.hosts[0], "mv", "*/plan.yaml.part*");
-    let mut run = WatchedRun::start(&mut recover(&[]));
-    claim.wait();
-    run.kill();
-    run.end();
-    claim.open();
+    Gate::before(&scene.hosts[0], "mv", "*/plan.yaml.part*").kill_there(&mut recover(&[]));
 
     let entries = scene.state_dir.join("recover").read_dir().unwrap();
     let plan =

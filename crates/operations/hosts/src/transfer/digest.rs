@@ -41,6 +41,12 @@ impl TransferHash {
         }
     }
 
+    /// A shell command with which `program`, a copy of `lifeboat`, prints the digest of a file.
+    /// Both arguments must be quoted.
+    pub fn to_command(self, program: &str, file: &str) -> String {
+        format!("{program} recover digest{} {file}", self.flag())
+    }
+
     /// Returns the digest of a file.
     pub fn hash_file(self, path: &Path) -> io::Result<String> {
         let (mut file, mut hasher) = (File::open(path)?, self.start());

@@ -66,8 +66,8 @@ pub(super) fn test_sha256(path: &str, sha256: &str) -> String {
 
 /// Shell expression: exit 0 if `program`, a copied `lifeboat`, computes this digest for the file.
 pub(super) fn test_digest(program: &str, path: &str, digest: &str) -> String {
-    let (flag, digest) = (TransferHash::of_digest(digest).flag(), quote(digest));
-    format!("[ \"$({program} recover digest{flag} {path})\" = {digest} ]")
+    let command = TransferHash::of_digest(digest).to_command(program, path);
+    format!("[ \"$({command})\" = {} ]", quote(digest))
 }
 
 /// Sends a file until it has arrived undamaged.

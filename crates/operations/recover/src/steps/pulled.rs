@@ -50,6 +50,6 @@ impl PulledDigests {
     }
 
     fn print_digest(&self, file: &str) -> String {
-        format!("{} recover digest{} {file}", self.program, TransferHash::Xxh128.flag())
+        TransferHash::Xxh128.to_command(&self.program, file)
     }
 }
