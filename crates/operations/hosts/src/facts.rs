@@ -70,6 +70,9 @@ pub struct HostFacts {
     pub lock: Option<RunClaim>,
     /// The run whose data are in place, if they are a run's.
     pub placed: Option<PlacedRun>,
+    /// The plans of the runs that have started etcd on the host, as YAML.
+    #[serde(skip)]
+    pub started_plans: Vec<String>,
     /// When the client certificate ends, in seconds since 1970, if that could be found out.
     pub certificate_ends: Option<i64>,
     /// The same of the member's own certificate.
@@ -118,6 +121,7 @@ pub fn parse_answer(answer: &str, asked: f64, answered: f64) -> HostFacts {
             "etcd-version" => facts.etcd_version = Some(value.to_owned()),
             "lock" => facts.lock = Some(RunClaim::parse(value)),
             "placed" => facts.placed = Some(PlacedRun::parse(value)),
+            "started-plan" => facts.started_plans.push(text),
             "placed-old" => {
                 if let Some(placed) = &mut facts.placed {
                     placed.old = Some(value.to_owned());

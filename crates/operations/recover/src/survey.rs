@@ -13,7 +13,7 @@ use hosts::{
     spec::{ClusterSpec, ResolvedHost},
 };
 use jiff::Timestamp;
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, mem::take, time::Duration};
 use units::Revision;
 
 /// How often members are asked again that may be electing a leader. For some seconds, a cluster without a leader looks like a dead one.
@@ -39,11 +39,21 @@ pub struct ClusterSurvey {
 }
 
 impl ClusterSurvey {
-    /// Inspects all hosts.
+    /// Inspects all hosts. Their plans show where earlier runs of any machine have started etcd.
     pub(crate) async fn take(fleet: &Fleet) -> Result<Self, RunError> {
         let taken = Timestamp::now();
         let run = RecoveryPlan::new_run_id(taken);
-        Ok(Self { facts: fleet.inspect_hosts(&run).await?, run, taken, ..Self::default() })
+        let mut facts = fleet.inspect_hosts(&run).await?;
+        let mut starts = Vec::new();
+        for host in fleet.hosts() {
+            let stored = facts.get_mut(&host.label).map(|facts| take(&mut facts.started_plans));
+            let plans = stored.iter().flatten().filter_map(|text| RecoveryPlan::parse(text).ok());
+            let is_same = |earlier: &ResolvedHost| earlier.data_dir == host.data_dir;
+            let own = plans.filter(|plan| plan.hosts().iter().any(is_same));
+            starts.extend(own.filter_map(|plan| find_start_revision(&plan)));
+        }
+        let earlier_start = starts.into_iter().max();
+        Ok(Self { facts, run, taken, earlier_start, ..Self::default() })
     }
 
     /// Adds the members' answers.
@@ -122,7 +132,7 @@ impl ClusterSurvey {
         Ok(())
     }
 
-    /// Notes where earlier runs on these hosts have started, because their data may be gone.
+    /// Notes where this machine's runs on these hosts have started, in case they were reinstalled.
     /// The cluster's name does not identify them: a run from a snapshot file has the default name.
     pub(crate) fn read_earlier_runs(
         &mut self,
@@ -134,11 +144,9 @@ impl ClusterSurvey {
             hosts.iter().any(|host| host.host == earlier.host && host.data_dir == earlier.data_dir)
         };
         for plan in runs.all_plans()? {
-            let has_restored = plan.restores_data() && plan.hosts().iter().any(is_same);
-            if has_restored && runs.open_run(&plan.run)?.1.has_started_cluster()? {
-                let revision = plan.backup.revision.unwrap_or_default();
-                let start = revision.saturating_add(plan.bump.amount_above(revision));
-                self.earlier_start = self.earlier_start.max(Some(start));
+            let start = find_start_revision(&plan).filter(|_| plan.hosts().iter().any(is_same));
+            if start > self.earlier_start && runs.open_run(&plan.run)?.1.has_started_cluster()? {
+                self.earlier_start = start;
             }
         }
         Ok(())
@@ -228,6 +236,12 @@ impl Fleet {
         }
         Ok(answers)
     }
+}
+
+/// The revision at which the plan starts the cluster, if it restores data.
+fn find_start_revision(plan: &RecoveryPlan) -> Option<Revision> {
+    let revision = plan.backup.revision.unwrap_or_default();
+    plan.restores_data().then(|| revision.saturating_add(plan.bump.amount_above(revision)))
 }
 
 /// The labels of the members through which the cluster can be written to.

@@ -5,18 +5,24 @@ use testbed::{Etcd, EtcdOnHosts, Hosts};
 
 #[test]
 fn second_restore_of_a_file_raises_the_revision_although_the_data_is_gone() {
-    let scene = Scene::without_clients(EtcdOnHosts::builder(Etcd::V3_6));
-    let mut revisions = Vec::new();
-    for _ in 0..2 {
+    let mut scene = Scene::without_clients(EtcdOnHosts::builder(Etcd::V3_6));
+    let mut last_revision = 0;
+    // First only the hosts know the earlier run, and then only the machine does.
+    for (machine, are_runs_lost) in [("first", false), ("second", false), ("second", true)] {
+        scene.state_dir = scene.hosts.folder().join(machine);
         scene.lose_all_members();
         for (index, host) in scene.hosts.iter().enumerate() {
             host.ssh(&format!("rm -rf {}/member*", scene.cluster.data_dir(index)));
+            if are_runs_lost {
+                host.ssh("rm -r /var/lib/lifeboat/recover");
+            }
         }
         scene.run().ok();
         scene.assert_serves_backup();
-        revisions.push(scene.client().revision());
+        let revision = scene.client().revision();
+        assert!(revision > last_revision + 500_000_000, "{machine}: {last_revision}, {revision}");
+        last_revision = revision;
     }
-    assert!(revisions[1] > revisions[0] + 500_000_000, "{revisions:?}");
 }
 
 #[test]

@@ -34,6 +34,13 @@ find_placed_run() { # STATE-DIR DATA-DIR: the run whose data is in place
     done
   done
 }
+show_started_plans() { # STATE-DIR: the plans of the runs that have started etcd on this host
+  for plan in "$1"/recover/*/*/plan.yaml; do
+    grep -qs ' start-etcd$' "${plan%/*}/journal" || continue
+    section started-plan
+    raw_body <"$plan"
+  done
+}
 inspect_runs() { # STATE-DIR DATA-DIR LOCK: also finds a lock on the same data under another member name
   data=$(real_path "$2")
   for lock in "${3%/*}"/*.lock; do
@@ -41,4 +48,5 @@ inspect_runs() { # STATE-DIR DATA-DIR LOCK: also finds a lock on the same data u
     section lock "$(sed -n 1p "$lock")" "$(sed -n 2p "$lock")"
   done
   find_placed_run "$1" "$data"
+  show_started_plans "$1"
 }
