@@ -130,7 +130,9 @@ fn a_cluster_with_an_emptied_majority_is_rebuilt_from_the_survivor() {
         assert_fails(&scene, 2, "has already been bootstrapped");
         scene.diagnose("m3", "member_emptied");
         let finding = scene.diagnose("c.yaml", "member_emptied");
-        assert!(finding["cure"].to_string().contains("--from-member m1"), "{finding}");
+        let rebuild = finding["cure"][1].to_string();
+        assert!(rebuild.contains("--from-member newest"), "{finding}");
+        assert!(rebuild.contains("had not yet reached m1"), "{finding}");
         cure(&scene, &finding);
     });
 }
