@@ -194,6 +194,31 @@ async fn a_timeline_is_left_and_resumed_twice() {
 }
 
 #[tokio::test]
+async fn latest_asks_after_a_rollback_until_the_old_data_is_stored_again() {
+    for has_history in [false, true] {
+        let scene = Scene::new().await;
+        if has_history {
+            let first = scene.begin("a", 0, 100, 50).await;
+            scene.record(first, 0..50, 100).await;
+        } else {
+            scene.back_up("a", 0, 105, 50);
+        }
+        for (second, revision) in [(60, BUMP), (70, BUMP + 1), (80, BUMP + 2)] {
+            scene.back_up("b", second, revision, 50);
+        }
+        scene.expect("latest", (0, BUMP + 2), "").await;
+        scene.roll_back("b").await;
+        let warnings = scene.choose("latest").await.warnings;
+        assert!(warnings.contains("two lines of data"), "{has_history}: {warnings}");
+        assert!(warnings.contains("is back after a rollback"), "{has_history}: {warnings}");
+
+        scene.back_up("a", 90, 106, 50);
+        let choice = scene.choose("latest").await;
+        assert_eq!((choice.revision, choice.warnings.as_str()), (106, ""), "{has_history}");
+    }
+}
+
+#[tokio::test]
 async fn a_revision_that_a_later_past_may_have_passed_is_warned_of() {
     for (cluster_id, is_captured) in [("a", true), ("b", true), ("b", false)] {
         for (restored, is_ambiguous) in [(104, true), (200, true), (BUMP, false)] {

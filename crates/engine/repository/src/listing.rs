@@ -313,7 +313,7 @@ impl Repository {
             let near = self.list_backups(cluster, Vec::new(), &[], Some(window)).await?;
             // If a clock was wrong, the backups after a loss need not have the latest names.
             let is_unread = |loss: &Loss| near.get(loss.after.backup).is_none();
-            match near.pins.list_losses().iter().any(is_unread) {
+            match near.pins.list_losses().iter().any(is_unread) || near.lineage.ends_rolled_back() {
                 true => self.backups_again(near).await,
                 false => Ok(near),
             }

@@ -1,7 +1,8 @@
 //! The lines of data that `latest` could mean.
 //!
 //! A line is a candidate until a recovery or a confirmation ends it: the current one, the one before
-//! each open loss, and each that [shares the name](super::sharing) with the current one.
+//! each open loss, the one that a rollback has put back, and each that
+//! [shares the name](super::sharing) with the current one.
 
 use super::{
     Evidence, Loss, LossKind, Losses, Observation, Relation, loss::name_point, relate,
@@ -25,6 +26,10 @@ pub enum LineKind {
     AfterLoss(LossKind),
     /// It started with a restore.
     Restored,
+    /// It started with a restore that the user has rolled back.
+    RolledBack,
+    /// It is back after a rollback, and nothing has been stored of it since.
+    Returned,
     /// It started at a new address, while the line that it comes from was in use.
     Branch,
     /// It was in use next to another line, or nothing shows that it has ended.
@@ -88,6 +93,7 @@ impl HistoryCatalog {
         rivals.extend(listing.lineage.steps.iter().rfind(|it| Some(it.id) == original).cloned());
         lines.extend(rivals.iter().filter_map(|step| search.find_end(step)));
         lines.extend(search.list_around_fall(now).into_iter().flatten());
+        lines.extend(search.find_returned());
 
         let open = Vec::from_iter(losses.list_open().filter(|loss| !search.is_deletion(loss)));
         // After a restore or a confirmation, a later line is a user's choice, and not an outage.
@@ -130,6 +136,13 @@ impl Search<'_> {
         let steps = self.listing.lineage.steps.iter().rev().filter(|it| it.line == step.line);
         let mut backups = steps.filter_map(|it| self.listing.get(it.id));
         Some(self.follow(backups.find(|backup| backup.unfit_reason().is_none())?))
+    }
+
+    /// The data that a rollback has put back, unless it is empty.
+    fn find_returned(&self) -> Option<DataLine> {
+        let line = self.find_end(self.listing.find_returned(self.stretches)?)?;
+        (line.has_own_writes != Some(false))
+            .then_some(DataLine { kind: LineKind::Returned, ..line })
     }
 
     fn find_end_before(&self, loss: &Loss) -> Option<DataLine> {
@@ -217,7 +230,11 @@ impl DataLine {
         let own = steps.iter().rfind(|step| step.id == manifest.id);
         let first = own.and_then(|own| steps.iter().find(|step| step.line == own.line));
         let has_keys = etcd.count_keys().lasting() > 0;
-        let is_restored = first.is_some_and(Step::is_restore);
+        let kind = match first {
+            Some(step) if step.is_given_up => LineKind::RolledBack,
+            Some(step) if step.is_restore() => LineKind::Restored,
+            _ => LineKind::Parallel,
+        };
         DataLine {
             backup: manifest.id,
             base: etcd.revision,
@@ -229,7 +246,7 @@ impl DataLine {
             cluster_id: etcd.cluster_id.clone(),
             keys: etcd.live_keys,
             has_own_writes: (has_keys || revision == etcd.revision).then_some(has_keys),
-            kind: if is_restored { LineKind::Restored } else { LineKind::Parallel },
+            kind,
             is_original: false,
         }
     }

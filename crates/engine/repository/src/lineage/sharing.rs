@@ -12,7 +12,10 @@ use crate::{
 };
 use advice::{Advice, advise};
 use jiff::{SignedDuration, Timestamp};
-use std::{collections::BTreeMap, fmt};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+};
 
 /// How long after its last backup another cluster or line may still be in use. This affects
 /// retention and the severity of a report, but no selection.
@@ -178,6 +181,11 @@ impl Lineage {
         lost.or(is_suspect.then_some(before.id))
     }
 
+    /// Whether the last backup has the data of a restore that was rolled back.
+    pub(crate) fn ends_rolled_back(&self) -> bool {
+        self.steps.last().is_some_and(|step| step.is_given_up)
+    }
+
     /// Whether both are live backups of one cluster, so that their relation has been judged.
     pub(crate) fn has_related(&self, backups: [BackupId; 2]) -> bool {
         let find = |id| self.steps.iter().rfind(|step| step.id == id && step.is_live);
@@ -323,14 +331,21 @@ impl Listing {
         (first.has_moved() && !is_recovery).then_some(moved)
     }
 
-    /// The regular backups that show each recent change of line. Without them, a short retention
-    /// would delete one line before its next backup could reveal a running copy.
+    /// If the most recent data is that of a restore that was rolled back, finds the last step of
+    /// the data that is back.
+    pub(super) fn find_returned(&self, stretches: &[Stretch<'_>]) -> Option<&Step> {
+        self.lineage.list_unreplaced(stretches).last().filter(|latest| latest.is_given_up)?;
+        self.list_compared(None).into_iter().rfind(|step| !step.is_given_up)
+    }
+
+    /// The last backup and the last regular one before each recent change of line. Without them, a
+    /// short retention would delete one line before its next backup could reveal a running copy.
     pub(crate) fn list_evidence_of_copies(&self, adopted: Option<Timestamp>) -> Vec<BackupId> {
         let mut steps = self.list_compared(adopted);
+        let mut evidence = list_recent_ends(&steps);
         steps.retain(|step| !step.is_history_base);
-        let is_recent = |step| steps.last().is_some_and(|latest| latest.closely_follows(step));
-        let changes = steps.windows(2).filter(|it| it[0].line != it[1].line && is_recent(it[0]));
-        changes.rev().take(EVIDENCE_MAX).map(|pair| pair[0].id).collect()
+        evidence.extend(list_recent_ends(&steps));
+        evidence.into_iter().collect()
     }
 
     fn list_compared(&self, adopted: Option<Timestamp>) -> Vec<&Step> {
@@ -342,6 +357,14 @@ impl Listing {
         let confirmed = self.find_confirmed_position();
         move |step| Some(step.named) > adopted && Some(step.position) >= confirmed
     }
+}
+
+/// The backups after which the line has recently changed.
+fn list_recent_ends(steps: &[&Step]) -> BTreeSet<BackupId> {
+    let is_recent = |step| steps.last().is_some_and(|latest| latest.closely_follows(step));
+    let changes = steps.windows(2).filter(|pair| pair[0].line != pair[1].line);
+    let ends = changes.map(|pair| pair[0]).filter(|end| is_recent(end));
+    ends.rev().take(EVIDENCE_MAX).map(|end| end.id).collect()
 }
 
 impl Manifest {

@@ -291,6 +291,26 @@ fn loss_stays_reported_after_a_restore_that_omits_the_end_of_history() {
 }
 
 #[test]
+fn prune_keeps_a_base_that_is_the_last_backup_before_a_restore() {
+    let mut cluster = start_cluster();
+    let capture = RunningCapture::start(&cluster, "--segment-age 1s");
+    let first = write_on(&cluster, &capture, 1, "first");
+    let last = write_on(&cluster, &capture, 1, "last");
+    capture.stop();
+    cluster.kill_all();
+    cluster.set_data_aside();
+    run(&cluster, &format!("restore --all-members data --at revision:{first}")).ok();
+    cluster.start_all();
+    run(&cluster, &format!("backup {}", cluster.connection_flags().join(" "))).ok();
+    let capture = RunningCapture::start(&cluster, "--segment-age 1s");
+    write_on(&cluster, &capture, 2, "later");
+    capture.stop();
+
+    run(&cluster, "prune --keep-daily 7").ok();
+    assert_eq!(plan(&cluster, &format!("revision:{last}")).0, last);
+}
+
+#[test]
 fn status_without_a_config_file_reports_a_copy_that_makes_a_restore_ask() {
     let (original, mut copy) = (start_cluster(), start_cluster());
     let back_up = |cluster: &Cluster| {
