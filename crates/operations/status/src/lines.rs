@@ -2,12 +2,13 @@
 
 use crate::{ClusterFacts, Finding, FindingKind, Severity, history::access_without_keys};
 use ::history::RestorePoint;
+use advice::advise;
 use futures::FutureExt;
 use jiff::Timestamp;
 use repository::{
     Repository,
     history::BASE_SKEW_MAX,
-    lineage::{Losses, SeveralLines, SharedName},
+    lineage::{LineKind, Losses, SeveralLines, SharedName},
 };
 
 /// Asks the code that selects a point, but only if history has continued below the revision of the
@@ -41,6 +42,17 @@ pub(crate) fn check_copies(facts: &ClusterFacts, losses: &Losses) -> Option<Find
     Some(Finding::problem(FindingKind::ClusterNameShared, message, SharedName::advise()))
 }
 
+/// The finding for lines that no other check has reported.
+fn explain_lines(several: &SeveralLines) -> Finding {
+    if several.lines.iter().any(|line| line.kind == LineKind::Returned) {
+        let message = "the last backup has the data of a restore that was rolled back";
+        let help = advise!("run `lifeboat backup`; until then, a restore must name its point");
+        return Finding::problem(FindingKind::BackupStale, message, help);
+    }
+    let message = "a restore must name its point";
+    Finding::problem(FindingKind::ClusterNameShared, message, SharedName::advise())
+}
+
 /// Starts each finding that has caused the lines with the same sentence. If a restore of `latest`
 /// would ask, that is a problem, whatever the cause.
 pub(crate) fn report_lines(findings: &mut Vec<Finding>, several: &SeveralLines) {
@@ -49,11 +61,7 @@ pub(crate) fn report_lines(findings: &mut Vec<Finding>, several: &SeveralLines) 
     if !has_problem && !several.needs_no_choice() {
         match findings.iter_mut().find(|finding| finding.is_about_lines()) {
             Some(warning) => warning.severity = Severity::Problem,
-            None => findings.push(Finding::problem(
-                FindingKind::ClusterNameShared,
-                "a restore must name its point",
-                SharedName::advise(),
-            )),
+            None => findings.push(explain_lines(several)),
         }
     }
     for finding in findings.iter_mut().filter(|finding| finding.is_about_lines()) {

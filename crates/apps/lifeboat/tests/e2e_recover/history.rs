@@ -89,6 +89,31 @@ fn a_continued_run_and_hosts_that_pull_restore_the_planned_point() {
 }
 
 #[test]
+fn data_that_was_rolled_back_is_neither_protection_nor_the_latest_point() {
+    let scene = Scene::without_clients(EtcdOnHosts::builder(Etcd::V3_6));
+    let folder = tempfile::tempdir().unwrap();
+    let repo = folder.path().to_str().unwrap();
+    let command = |verb: &str| lifeboat().command([verb, "--cluster", "prod", "--repo", repo]);
+    let back_up = || Run::of(command("backup").args(scene.cluster.connection_flags())).ok();
+    let recover = || Run::of(&mut scene.recover("run", ["--allow-healthy", "--backup", repo]));
+    back_up();
+    recover().ok();
+    scene.write_generation("rolled back");
+    back_up();
+    Run::of(&mut scene.recover("rollback", [""; 0])).ok();
+
+    let status = Run::of(&mut command("status")).code_is(1);
+    assert!(status.stdout.contains("backup_stale"), "{status}");
+    recover().code_is(5).stderr_has(&["two lines of data", "is back after a rollback"]);
+
+    scene.write_generation("current");
+    back_up();
+    Run::of(&mut command("status")).ok();
+    recover().ok();
+    scene.assert_serves_old_data("current");
+}
+
+#[test]
 fn capture_uploads_the_last_writes_as_soon_as_etcd_fails() {
     let mut cluster = Cluster::builder(Etcd::V3_5).members(1).start();
     let folder = tempfile::tempdir().unwrap();
