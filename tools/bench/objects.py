@@ -227,7 +227,8 @@ def time_outage_commands(objects: int) -> dict[str, Sample]:
         undelete = ["undelete", f"--since={earlier}", "--dry-run", f"--as-manifests={work / 'manifests'}"]
         commands = {
             "`list`": [LIFEBOAT, "list", source[0]],
-            "`status`": [LIFEBOAT, "status", source[0]],
+            # The generated Leases have a fixed date, which becomes that of the import.
+            "`status`": [LIFEBOAT, "status", source[0], "--stale-after=36500d"],
             "`inspect ls`": [LIFEBOAT, "inspect", "ls", *spooled],
             "`inspect get`": [LIFEBOAT, "inspect", "get", f"pod/{POD}", "-n", NAMESPACE, f"--at={earlier}", *spooled],
             **list_series(source, earlier, work),
