@@ -210,7 +210,7 @@ async fn latest_asks_after_a_rollback_until_the_old_data_is_stored_again() {
         scene.roll_back("b").await;
         let warnings = scene.choose("latest").await.warnings;
         assert!(warnings.contains("two lines of data"), "{has_history}: {warnings}");
-        assert!(warnings.contains("is back after a rollback"), "{has_history}: {warnings}");
+        assert!(warnings.contains("preceded a restore"), "{has_history}: {warnings}");
 
         scene.back_up("a", 90, 106, 50);
         let choice = scene.choose("latest").await;

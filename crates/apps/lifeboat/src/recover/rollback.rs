@@ -108,6 +108,9 @@ fn roll_back(run: &RecoveryRun<'_>, interrupt: &Interrupt) -> Result<(), Failure
             "warning: the revision and the raft term have gone back, so restart the etcd clients \
              that kept running, such as Patroni; until then, they may hang or miss changes"
         );
+        info_line!(
+            "help: take a backup, because the last one may have the data that was rolled back"
+        );
     }
     if let Some(warning) = warn_not_serving(run.plan, &outcome) {
         stderr_line!("warning: {warning}");

@@ -20,7 +20,9 @@ pub(super) fn note_rollback(plan: &RecoveryPlan, journal: &Journal) {
         return;
     };
     let backup = plan.other_backup.as_ref().unwrap_or(&plan.backup);
-    let name = backup.cluster.clone().unwrap_or_else(|| plan.spec.cluster.to_string());
+    let of_spec = || Some(plan.spec.backup.as_ref()?.cluster.as_ref()?.to_string());
+    let name = backup.cluster.clone().or_else(of_spec);
+    let name = name.unwrap_or_else(|| plan.spec.cluster.to_string());
     let Ok(cluster) = name.parse::<ClusterName>() else { return };
     let note = async |store: Result<Store, Failure>| -> Result<(), Failure> {
         let repository = Repository::open(store?).await?;
@@ -44,13 +46,14 @@ pub(super) fn note_rollback(plan: &RecoveryPlan, journal: &Journal) {
     };
     if !block_on(note_all).unwrap_or(false) {
         info_line!(
-            "note: the rollback could not be recorded in the repository; if `lifeboat status` \
-             reports a loss afterwards, run `lifeboat confirm` on one of the cluster's hosts"
+            "note: the rollback could not be recorded in the repository; as soon as that is \
+             available, run `lifeboat backup` on one of the cluster's hosts, and then `lifeboat \
+             confirm` if it reports a loss; until then, `latest` may be the data that was rolled back"
         );
     }
 }
 
-/// The cluster's configured repositories, and the one that the run has restored from.
+/// The repositories in the config file and the cluster file, and the one that the run has restored from.
 fn list_stores(plan: &RecoveryPlan, cluster: &ClusterName) -> Vec<Result<Store, Failure>> {
     let named = plan.request.as_ref().and_then(|request| request.config.as_deref());
     let config = load_settings(named).ok().flatten().or_else(default_config::load);
@@ -66,6 +69,13 @@ fn list_stores(plan: &RecoveryPlan, cluster: &ClusterName) -> Vec<Result<Store, 
         let url =
             RecoveryPlan { backup: backup.clone(), ..plan.clone() }.repository_url().to_owned();
         stores.push(place(&url).map(|found| found.store));
+    }
+    if let Some(url) = plan.spec.backup.as_ref().and_then(|backup| backup.repo.as_deref()) {
+        let store = place(url).map(|found| found.store);
+        let is_listed = |own: &Store| stores.iter().flatten().any(|known| known.url() == own.url());
+        if !store.as_ref().is_ok_and(is_listed) {
+            stores.push(store);
+        }
     }
     stores
 }

@@ -97,14 +97,20 @@ fn data_that_was_rolled_back_is_neither_protection_nor_the_latest_point() {
     let back_up = || Run::of(command("backup").args(scene.cluster.connection_flags())).ok();
     let recover = || Run::of(&mut scene.recover("run", ["--allow-healthy", "--backup", repo]));
     back_up();
-    recover().ok();
+    // The run restores a file, so only the cluster file names the repository.
+    let mut from_file = scene.recover("run", ["--allow-healthy", "--backup"]);
+    let spec = scene.spec();
+    let file = format!("file: {}", scene.snapshot().display());
+    let text = std::fs::read_to_string(&spec).unwrap();
+    std::fs::write(&spec, text.replace(&file, &format!("repo: {repo}"))).unwrap();
+    Run::of(from_file.arg(scene.snapshot())).ok();
     scene.write_generation("rolled back");
     back_up();
-    Run::of(&mut scene.recover("rollback", [""; 0])).ok();
+    Run::of(&mut scene.recover("rollback", [""; 0])).ok().stderr_has(&["take a backup"]);
 
     let status = Run::of(&mut command("status")).code_is(1);
     assert!(status.stdout.contains("backup_stale"), "{status}");
-    recover().code_is(5).stderr_has(&["two lines of data", "is back after a rollback"]);
+    recover().code_is(5).stderr_has(&["two lines of data", "preceded a restore"]);
 
     scene.write_generation("current");
     back_up();

@@ -28,7 +28,7 @@ pub enum LineKind {
     Restored,
     /// It started with a restore that the user has rolled back.
     RolledBack,
-    /// It is back after a rollback, and nothing has been stored of it since.
+    /// It preceded a restore that was rolled back, and nothing has been stored since.
     Returned,
     /// It started at a new address, while the line that it comes from was in use.
     Branch,

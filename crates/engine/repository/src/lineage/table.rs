@@ -86,7 +86,7 @@ impl DataLine {
                 LineKind::AfterLoss(loss) => format!("started when etcd {}", loss.describe()),
                 LineKind::Restored => "started with a restore".to_owned(),
                 LineKind::RolledBack => "started with a restore that was rolled back".to_owned(),
-                LineKind::Returned => "is back after a rollback".to_owned(),
+                LineKind::Returned => "preceded a restore that was rolled back".to_owned(),
                 LineKind::Branch => "started as a copy at a new address".to_owned(),
                 LineKind::Parallel => "was in use next to another line".to_owned(),
                 LineKind::SharedHistory => "history that two clusters wrote".to_owned(),
