@@ -64,16 +64,13 @@ fn list_stores(plan: &RecoveryPlan, cluster: &ClusterName) -> Vec<Result<Store, 
         stores.extend(sections.map(|section| Ok(open_configured(section)?.store)));
     }
     let backup = plan.other_backup.as_ref().unwrap_or(&plan.backup);
-    let is_listed = stores.iter().flatten().any(|store: &Store| store.url() == backup.from);
-    if backup.name.is_some() && !is_listed {
-        let url =
-            RecoveryPlan { backup: backup.clone(), ..plan.clone() }.repository_url().to_owned();
-        stores.push(place(&url).map(|found| found.store));
-    }
-    if let Some(url) = plan.spec.backup.as_ref().and_then(|backup| backup.repo.as_deref()) {
+    let origin = RecoveryPlan { backup: backup.clone(), ..plan.clone() };
+    let restored_from = backup.name.is_some().then(|| origin.repository_url());
+    let in_cluster_file = plan.spec.backup.as_ref().and_then(|backup| backup.repo.as_deref());
+    for url in [restored_from, in_cluster_file].into_iter().flatten() {
         let store = place(url).map(|found| found.store);
-        let is_listed = |own: &Store| stores.iter().flatten().any(|known| known.url() == own.url());
-        if !store.as_ref().is_ok_and(is_listed) {
+        let url = store.as_ref().map_or(url, |store| store.url());
+        if !stores.iter().flatten().any(|listed: &Store| listed.url() == url) {
             stores.push(store);
         }
     }

@@ -334,6 +334,9 @@ impl Listing {
     /// If the most recent data is that of a restore that was rolled back, finds the last step of
     /// the data that is back.
     pub(super) fn find_returned(&self, stretches: &[Stretch<'_>]) -> Option<&Step> {
+        if self.rolled_back.is_empty() {
+            return None;
+        }
         self.lineage.list_unreplaced(stretches).last().filter(|latest| latest.is_given_up)?;
         self.list_compared(None).into_iter().rfind(|step| !step.is_given_up)
     }
