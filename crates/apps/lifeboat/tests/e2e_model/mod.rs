@@ -6,7 +6,7 @@
 //! to run more seeds. `losses` follows a loss of data in the same world. `promise` is a second model, of the protection verdict.
 
 mod choices;
-mod clock;
+pub(crate) mod clock;
 mod etcd;
 mod lines;
 mod losses;

@@ -1,8 +1,9 @@
 //! Rollbacks, restores that keep the cluster id, and clusters that come up empty.
 
-use super::{RunningCapture, read_status, run};
+use super::{RunningCapture, make_command, read_status, run};
+use crate::e2e_model::clock::{Clock, build_library};
 use jiff::Timestamp;
-use testbed::{Cluster, Etcd, Security, until};
+use testbed::{Cluster, Etcd, Run, Security, until};
 
 fn start_cluster() -> Cluster {
     let cluster = Cluster::builder(Etcd::V3_5).members(1).security(Security::Plain).start();
@@ -278,16 +279,24 @@ fn loss_stays_reported_after_a_restore_that_omits_the_end_of_history() {
     cluster.set_data_aside();
     run(&cluster, &format!("restore --all-members data --at revision:{first}")).ok();
     cluster.start_all();
+    let mut clock = Clock::new(&build_library(cluster.folder()), cluster.folder());
+    let run_at = |clock: &Clock, line: &str| {
+        let mut command = make_command(&cluster, line);
+        clock.apply_to(&mut command);
+        Run::of(&mut command)
+    };
+    // A complete restore would end the loss after seven days.
     for round in 0..6 {
         cluster.put("round", &round.to_string());
-        run(&cluster, &format!("backup {flags}")).ok();
-        run(&cluster, "prune --keep-last 1").ok();
-        let status = run(&cluster, "status");
+        run_at(&clock, &format!("backup {flags}")).ok();
+        run_at(&clock, "prune --keep-last 1").ok();
+        let status = run_at(&clock, "status");
         assert!(status.code != Some(0) && status.stdout.contains("revision_fell"), "{status}");
+        clock.step(3 * 24 * 3600);
     }
 
-    run(&cluster, &format!("confirm --yes {flags}")).ok();
-    assert!(!run(&cluster, "status").stdout.contains("revision_fell"));
+    run_at(&clock, &format!("confirm --yes {flags}")).ok();
+    assert!(!run_at(&clock, "status").stdout.contains("revision_fell"));
 }
 
 #[test]
