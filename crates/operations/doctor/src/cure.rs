@@ -18,6 +18,11 @@ mod divergence;
 mod rebuild;
 mod renewal;
 
+pub(crate) use renewal::UnseenMembers;
+
+/// Lets `recover replace` discard data that the other members may lack.
+const ALLOW_HEALTHY: &str = "--allow-healthy";
+
 impl ListedMember {
     /// A `lifeboat restore` of `source` for a cluster of only this member.
     pub(crate) fn restore_command(&self, source: &str, quoted_dir: &str) -> String {
@@ -33,7 +38,11 @@ impl ListedMember {
 impl Observations {
     /// Gives the member new data, without a dry run. That needs the quorum of the others.
     pub(crate) fn replace_member(&self, member: &MemberFacts) -> Vec<Step> {
-        let steps = self.list_replacement_steps(member);
+        self.replace_with_flag(member, None)
+    }
+
+    fn replace_with_flag(&self, member: &MemberFacts, flag: Option<&str>) -> Vec<Step> {
+        let steps = self.list_replacement_steps(member, flag);
         let former = crate::membership::list_former_peers(self);
         match self.has_quorum() {
             Some(true) => steps,
@@ -54,7 +63,7 @@ impl Observations {
         }
     }
 
-    fn list_replacement_steps(&self, member: &MemberFacts) -> Vec<Step> {
+    fn list_replacement_steps(&self, member: &MemberFacts, flag: Option<&str>) -> Vec<Step> {
         let listed = self.listed_members().iter().find(|listed| member.is(listed));
         let own_name = member.local.as_ref().and_then(|local| local.name.as_deref());
         let name = own_name
@@ -70,9 +79,11 @@ impl Observations {
             }
             None if is_on_host => Step {
                 host: member.name_other_host(),
-                ..self.suggest(text, &Verb::Replace.alone())
+                ..self.suggest(text, &Verb::Replace.with(flag))
             },
-            None => self.suggest(text, &Verb::Replace.with([name.unwrap_or(&member.name)])),
+            None => {
+                self.suggest(text, &Verb::Replace.with([name.unwrap_or(&member.name)]).and(flag))
+            }
         };
         // Of several members on one host, `recover replace` takes the stopped one.
         let stop = member.container().map(|_| member.stop()).into_iter();
@@ -165,16 +176,16 @@ impl Observations {
 
     /// Asks whether the member or the others have the correct data. `reason` follows its name.
     pub(crate) fn choose_data_because(&self, member: &MemberFacts, reason: &str) -> Vec<Step> {
+        self.ask_whose_data(member, reason, self.cluster_file.is_none().then_some(ALLOW_HEALTHY))
+    }
+
+    /// The same, with a flag for the member's replacement.
+    fn ask_whose_data(&self, member: &MemberFacts, reason: &str, flag: Option<&str>) -> Vec<Step> {
         let name = member.etcd_name();
         let choose = Step::manual(format!(
             "{name} {reason}, so the others may have lost their data; decide whose data is correct"
         ));
-        let mut replace = self.replace_member(member);
-        if let Some(Step { command: Some(command), .. }) = replace.last_mut()
-            && self.cluster_file.is_none()
-        {
-            *command += " --allow-healthy";
-        }
+        let replace = self.replace_with_flag(member, flag);
         let rebuild =
             only_if(&format!("{name} has the correct data"), self.rebuild_running(member));
         [vec![choose], rebuild, only_if("the others have the correct data", replace)].concat()
@@ -241,7 +252,8 @@ impl Observations {
 
     /// Applies the safe fixes.
     pub(crate) fn doctor_fix(&self, text: &str) -> Step {
-        Step::run(text, format!("{} --fix", self.invocation.command))
+        let command = format!("{} --fix", self.invocation.command);
+        Step { applies_fixes: true, ..Step::run(text, command) }
     }
 }
 

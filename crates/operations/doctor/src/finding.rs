@@ -196,6 +196,9 @@ pub struct Step {
     /// The subcommand, if the command is a suggestion.
     #[serde(skip)]
     pub(crate) verb: Option<Verb>,
+    /// Whether the command applies doctor's safe fixes, to all members at once.
+    #[serde(skip)]
+    pub(crate) applies_fixes: bool,
     /// The dry run that must be run before the cure can be chosen.
     #[serde(skip)]
     pub(crate) pending: Option<DryRunRequest>,

@@ -58,7 +58,7 @@ fn changes_data(step: &Step) -> bool {
 
 /// Whether one run serves every member whose cure has the step.
 fn is_for_all_members(step: &Step) -> bool {
-    step.restores() || step.command.as_ref().is_some_and(|command| command.ends_with(" --fix"))
+    step.restores() || step.applies_fixes
 }
 
 fn has_step(steps: &[Step], step: &Step) -> bool {

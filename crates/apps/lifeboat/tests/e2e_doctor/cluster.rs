@@ -40,9 +40,7 @@ fn a_member_of_another_cluster_is_replaced() {
 #[test]
 fn a_login_that_lacks_quorum_is_not_taken_for_a_network_fault() {
     let scene = Scene::start(Etcd::V3_5, 2, &[]);
-    for line in ["user add root:rootword", "user grant-role root root", "auth enable"] {
-        scene.client().etcdctl(line.split(' '));
-    }
+    scene.enable_auth();
     scene.kill(1);
     let arguments = format!("--endpoints {} --user root:rootword", scene.client_url(0));
     scene.diagnose(&arguments, "no_quorum");
@@ -51,9 +49,7 @@ fn a_login_that_lacks_quorum_is_not_taken_for_a_network_fault() {
 #[test]
 fn the_user_of_the_config_file_logs_in() {
     let scene = Scene::start(Etcd::V3_7, 1, &[]);
-    for line in ["user add root:rootword", "user grant-role root root", "auth enable"] {
-        scene.client().etcdctl(line.split(' '));
-    }
+    scene.enable_auth();
     let config = format!(
         "repositories: [{{name: r, url: {}}}]\nclusters: [{{name: c, endpoints: ['{}'], \
          user: root, password-file: {}, repositories: [r], schedule: '@hourly'}}]\n",

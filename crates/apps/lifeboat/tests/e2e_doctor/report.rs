@@ -34,9 +34,7 @@ fn several_faults_share_one_cure() {
 #[test]
 fn a_manual_cure_does_not_push_the_first_command_down() {
     let scene = Scene::start(Etcd::V3_7, 2, &[]);
-    for line in ["user add root:rootword", "user grant-role root root", "auth enable"] {
-        scene.client().etcdctl(line.split(' '));
-    }
+    scene.enable_auth();
     scene.kill(1);
     scene.diagnose("c.yaml", "login_required");
     assert_concise(&scene, "c.yaml");
@@ -45,9 +43,7 @@ fn a_manual_cure_does_not_push_the_first_command_down() {
 #[test]
 fn a_survivor_that_needs_a_login_is_not_taken_for_silent() {
     let scene = Scene::start(Etcd::V3_7, 2, &[]);
-    for line in ["user add root:rootword", "user grant-role root root", "auth enable"] {
-        scene.client().etcdctl(line.split(' '));
-    }
+    scene.enable_auth();
     scene.kill(1);
     scene.wait_for_state(&format!("{} --user root:rootword", scene.endpoints()), "not_serving");
 }

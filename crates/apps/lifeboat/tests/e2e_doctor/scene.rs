@@ -181,6 +181,13 @@ impl Scene {
         self.assert_accepts_writes();
     }
 
+    /// Requires a login, and adds the user `root` with the password `rootword`.
+    pub(crate) fn enable_auth(&self) {
+        for line in ["user add root:rootword", "user grant-role root root", "auth enable"] {
+            self.client().etcdctl(line.split(' '));
+        }
+    }
+
     pub(crate) fn kill(&self, index: usize) {
         self.shell(&format!("{} kill", self.service(index))).ok();
     }

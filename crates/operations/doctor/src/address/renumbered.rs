@@ -3,6 +3,7 @@
 
 use super::{configured_urls, find_own};
 use crate::{
+    cure::UnseenMembers,
     facts::{MemberFacts, Observations},
     finding::{Cause, Finding, Step},
     live::ListedMember,
@@ -58,5 +59,5 @@ fn rebuild_at_new_addresses(seen: &Observations) -> Vec<Step> {
     let text = "compare the revisions that doctor prints, and rebuild on the host with the highest";
     let examine = seen.examine_hosts_of(&seen.list_unseen()).into_iter();
     let compare = examine.map(|step| Step { text: text.to_owned(), ..step });
-    compare.chain(seen.rebuild_with_all_members()).collect()
+    compare.chain(seen.rebuild_where(UnseenMembers::Join)).collect()
 }

@@ -40,7 +40,7 @@ impl Observations {
 
     /// New data for the member, from the others.
     pub(super) fn replacement(&self, member: &MemberFacts) -> Candidate {
-        let steps = self.list_replacement_steps(member);
+        let steps = self.list_replacement_steps(member, None);
         let needs_preparation = steps.len() > 1 + usize::from(member.container().is_some());
         let has_running_sibling = member.container().is_some() && member.files.is_in_use;
         Candidate {

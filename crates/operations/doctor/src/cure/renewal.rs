@@ -5,14 +5,26 @@ use crate::{
     cluster::list_unqueried,
     dry_run::Outcome,
     facts::{MemberFacts, Observations},
-    finding::{Step, only_if},
+    finding::{Cause, Step, only_if},
     membership::list_former_peers,
 };
 use units::Revision;
 
+/// What a new cluster does about the members that doctor has not seen.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum UnseenMembers {
+    AreOmitted,
+    Join,
+}
+
 impl Observations {
     /// Gives the member usable data. `is_quorum_lost` if half of the voters are known to lack theirs.
-    pub(crate) fn renew(&self, member: &MemberFacts, is_quorum_lost: bool) -> Vec<Step> {
+    pub(crate) fn renew(
+        &self,
+        member: &MemberFacts,
+        cause: Cause,
+        is_quorum_lost: bool,
+    ) -> Vec<Step> {
         let unseen = self.list_unseen();
         let has_quorum = self.has_quorum();
         if is_quorum_lost && self.count_voters() == 1 && unseen.is_empty() {
@@ -20,6 +32,10 @@ impl Observations {
             return self.choose(candidates.concat()).steps;
         }
         let mut repairs = self.list_repairs(member, false);
+        // A repair keeps the member's identity, which the cluster would still reject.
+        if matches!(cause, Cause::MemberRemoved | Cause::OtherCluster) {
+            repairs.clear();
+        }
         if has_quorum == Some(true) {
             // With quorum, the others have all writes, so only a simple repair is worth it.
             repairs.retain(|_| member.data.last_index().is_some());
@@ -74,39 +90,37 @@ impl Observations {
         if self.members.iter().all(MemberFacts::is_unseen) {
             return Vec::new();
         }
+        self.rebuild_where(UnseenMembers::AreOmitted)
+    }
+
+    /// Starts a new cluster. If some members were not seen, this is an alternative, because they
+    /// may have later data.
+    pub(crate) fn rebuild_where(&self, unseen_members: UnseenMembers) -> Vec<Step> {
         let unseen = self.list_unseen();
-        let gone = Vec::from_iter(unseen.iter().map(String::as_str));
-        let choice = self.choose(self.list_sources(&gone));
+        let are_omitted = unseen_members == UnseenMembers::AreOmitted;
+        let gone = Vec::from_iter(unseen.iter().filter(|_| are_omitted).map(String::as_str));
+        let mut sources = self.list_sources(&gone);
+        for source in &mut sources {
+            // If all members join, the steps stop them first.
+            source.stops_serving = !are_omitted;
+        }
+        let choice = self.choose(sources);
         if unseen.is_empty() {
             return choice.steps;
         }
         let names = unseen.join(", ");
+        let newer = choice.revision.map(|revision| format!("revision above {revision}"));
+        let newer = newer.unwrap_or(if are_omitted { "data" } else { "later revision" }.to_owned());
+        let (are, have) = if unseen.len() == 1 { ("is", "has") } else { ("are each", "have") };
+        if !are_omitted {
+            return only_if(&format!("{names} {have} no {newer}"), choice.steps);
+        }
         let edit = self.cluster_file.iter();
         let edit = edit.map(|file| Step::manual(format!("remove {names} from {}", file.display())));
-        let newer = choice.revision.map(|revision| format!("revision above {revision}"));
-        let state = match unseen.len() {
-            1 => "is gone for good or has",
-            _ => "are each gone for good or have",
-        };
-        let newer = newer.unwrap_or("data".to_owned());
-        let condition = format!("{names} {state} no {newer}, and etcd stays stopped there");
+        let condition = format!(
+            "{names} {are} gone for good or {have} no {newer}, and etcd stays stopped there"
+        );
         only_if(&condition, edit.chain(choice.steps))
-    }
-
-    /// Starts a new cluster that all members join. If some were not seen, this is an alternative.
-    pub(crate) fn rebuild_with_all_members(&self) -> Vec<Step> {
-        let unseen = self.list_unseen();
-        // The steps stop the other members first.
-        let sources = self.list_sources(&[]).into_iter();
-        let choice = self
-            .choose(sources.map(|source| Candidate { stops_serving: true, ..source }).collect());
-        if unseen.is_empty() {
-            return choice.steps;
-        }
-        let verb = if unseen.len() == 1 { "has" } else { "have" };
-        let newer = choice.revision.map(|revision| format!("revision above {revision}"));
-        let newer = newer.unwrap_or("later revision".to_owned());
-        only_if(&format!("{} {verb} no {newer}", unseen.join(", ")), choice.steps)
     }
 
     /// Checks the steps that restore revision `good` in place of a cluster that serves.

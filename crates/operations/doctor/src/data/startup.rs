@@ -63,7 +63,10 @@ pub(super) fn diagnose(seen: &Observations, findings: &mut Vec<Finding>) {
             Fault::DataLost(finding) if is_copy(seen, member) => finding.cure([Step::manual(
                 "the member itself serves, so this is not its current data; leave the member as it is",
             )]),
-            Fault::DataLost(finding) => finding.cure(seen.renew(member, is_quorum_lost)),
+            Fault::DataLost(finding) => {
+                let cure = seen.renew(member, finding.cause, is_quorum_lost);
+                finding.cure(cure)
+            }
         });
     }
 }
