@@ -95,10 +95,14 @@ pub(crate) fn render_finding(finding: &Finding) -> String {
         return line("  Also: ", &finding.summary) + &String::from_iter(evidence);
     }
     let label = if finding.severity == Severity::Fault { "FAULT: " } else { "warning: " };
-    let cure = render_cure(&finding.cure);
+    let mut cure = render_cure(&finding.cure);
+    // A static pod is stopped and started manually, so its cures can begin with many such steps.
+    if find_command_line(&cure) > Some(LINES_BEFORE_COMMAND) {
+        cure = render_cure(&join_first_manual_steps(&finding.cure));
+    }
     // Evidence that would push the first command down is printed after the cure.
-    let command_line = cure.lines().position(|line| line.starts_with(COMMAND_INDENT));
-    let room = command_line.map_or(usize::MAX, |at| LINES_BEFORE_COMMAND.saturating_sub(at));
+    let room =
+        find_command_line(&cure).map_or(usize::MAX, |at| LINES_BEFORE_COMMAND.saturating_sub(at));
     let (before, after) = finding.evidence.split_at(room.min(finding.evidence.len()));
     let mut text = line(label, &finding.summary);
     text.extend(before.iter().map(|evidence| line("  - ", evidence)));
@@ -107,6 +111,23 @@ pub(crate) fn render_finding(finding: &Finding) -> String {
     text.extend((!after.is_empty()).then_some(heading));
     text.extend(after.iter().map(|evidence| line("  - ", evidence)));
     text
+}
+
+fn find_command_line(cure: &str) -> Option<usize> {
+    cure.lines().position(|line| line.starts_with(COMMAND_INDENT))
+}
+
+/// Joins the consecutive steps before the first command into one step.
+fn join_first_manual_steps(cure: &[Step]) -> Vec<Step> {
+    let count = cure.iter().take_while(|step| step.command.is_none()).count();
+    let (manual, rest) = cure.split_at(count);
+    let join = |steps: &[Step]| {
+        let mut joined = steps[0].clone();
+        joined.text = Vec::from_iter(steps.iter().map(|step| step.text.as_str())).join("; then ");
+        joined
+    };
+    let groups = manual.chunk_by(|one, next| one.only_if == next.only_if && one.host == next.host);
+    groups.map(join).chain(rest.iter().cloned()).collect()
 }
 
 fn render_cure(cure: &[Step]) -> String {
@@ -147,4 +168,44 @@ fn render_step(label: &str, on_hosts: &[Step]) -> String {
 
 fn line(prefix: &str, text: &str) -> String {
     format!("{prefix}{}\n", escape_to_one_line(text))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use doctor::Cause;
+
+    fn step(text: &str, command: Option<&str>, only_if: Option<&str>) -> Step {
+        let mut step = Step::default();
+        step.text = text.to_owned();
+        step.command = command.map(str::to_owned);
+        step.only_if = only_if.map(str::to_owned);
+        step
+    }
+
+    #[test]
+    fn manual_steps_of_static_pods_leave_the_first_command_within_ten_lines() {
+        // The summary and an empty line precede the first finding.
+        const LINES_BEFORE_FINDING: usize = 3;
+        for members in [1, 3, 5] {
+            let manual = ["move the manifest away", "set data-dir", "wait for the kubelet"];
+            let manual =
+                (1..=members).flat_map(|member| manual.map(|text| format!("m{member}: {text}")));
+            let manual = Vec::from_iter(manual);
+            let mut cure = Vec::from_iter(manual.iter().map(|text| step(text, None, None)));
+            cure.push(step("move the manifest away", None, Some("the move was intended")));
+            cure.push(step("copy the data", Some("cp -a old new"), Some("the move was intended")));
+            let text = render_finding(&Finding {
+                cause: Cause::DataMoved,
+                severity: Severity::Fault,
+                member: None,
+                summary: "m1 has started without its data".to_owned(),
+                evidence: vec!["its earlier data is in old".to_owned(); 4],
+                cure,
+                follows_from: None,
+            });
+            assert!(LINES_BEFORE_FINDING + find_command_line(&text).unwrap() < 10, "{text}");
+            assert!(manual.iter().all(|step| text.contains(step)), "{text}");
+        }
+    }
 }
