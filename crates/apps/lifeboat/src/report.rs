@@ -166,14 +166,19 @@ pub(crate) fn help(error: &impl Explain) -> String {
 /// The long flags of the command that is running.
 static COMMAND_FLAGS: OnceLock<Vec<String>> = OnceLock::new();
 
-/// Records which flags the chosen command has, so that hints do not suggest others.
+/// Records which flags the chosen command has, so that hints do not suggest others, or a switch
+/// that is already on.
 pub(crate) fn record_flags(command: &clap::Command, matches: &clap::ArgMatches) {
     if let Some((name, matches)) = matches.subcommand()
         && let Some(below) = command.find_subcommand(name)
     {
         return record_flags(below, matches);
     }
-    let flags = command.get_arguments().filter_map(clap::Arg::get_long);
+    let is_on = |argument: &clap::Arg| {
+        matches!(matches.try_get_one::<bool>(argument.get_id().as_str()), Ok(Some(true)))
+    };
+    let flags = command.get_arguments().filter(|argument| !is_on(argument));
+    let flags = flags.filter_map(clap::Arg::get_long);
     COMMAND_FLAGS.get_or_init(|| flags.map(|flag| format!("--{flag}")).collect());
 }
 
