@@ -31,6 +31,7 @@ mod report;
 mod revisions;
 mod save;
 mod search;
+mod truncated_wal;
 mod v2_keys;
 
 pub use changes::{
@@ -56,3 +57,4 @@ pub use revisions::{
 pub use save::{
     SaveOptions, SavedOffline, save_offline, save_offline_to_file, save_offline_to_writer,
 };
+pub use truncated_wal::{TruncatedWal, list_wal_truncations};

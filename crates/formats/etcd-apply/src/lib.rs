@@ -71,7 +71,7 @@ pub use error::{ApplyError, Impossible};
 pub use forced::{ends_in_dropped_entry, forced_removal, last_forced_entry};
 pub use lost::{check_end_after_fork, check_newest_records, has_last_write_of};
 pub use raft_log::RaftLog;
-pub use request::request_id;
+pub use request::{is_key_write, list_put_keys, request_id};
 pub use salvage::{Doubt, KeyVerdict, MemberList, Salvage, SalvageReport, Salvaged, Unrelated};
 pub use v2::{V2_KEYS_ROOT, V2Write, is_v2_client_request};
 pub use witnesses::Witnesses;

@@ -111,6 +111,24 @@ impl<'a> Request<'a> {
     }
 }
 
+/// Whether the entry is a put, a deletion or a transaction. Only clients request those.
+pub fn is_key_write(entry: &EntryRef<'_>) -> bool {
+    matches!(Request::of(entry), Ok(Request::Write(_)))
+}
+
+/// The keys that the entry may put, in either branch of a transaction.
+pub fn list_put_keys<'a>(entry: &EntryRef<'a>) -> Vec<&'a [u8]> {
+    let mut keys = Vec::new();
+    if let Ok(request) = Request::of(entry) {
+        request.visit_operations(&mut |operation| {
+            if let Op::Put(put) = operation {
+                keys.push(put.key);
+            }
+        });
+    }
+    keys
+}
+
 /// The id that the member gave to the request of this entry, if it has one.
 pub fn request_id(entry: &EntryRef<'_>) -> Option<u64> {
     Fields(entry.data?).find_message(HEADER)?.find_number(1)

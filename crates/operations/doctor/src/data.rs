@@ -2,6 +2,7 @@
 
 mod compaction;
 mod startup;
+pub(crate) mod truncation;
 mod upgrade;
 mod versions;
 
@@ -15,7 +16,8 @@ use crate::{
     obstacles, process,
 };
 use data_dir::{
-    OfflineError, Outline, StoppedMember, StoreOutline, WalOutline, list_raft_members, outline,
+    OfflineError, Outline, StoppedMember, StoreOutline, TruncatedWal, WalOutline,
+    list_raft_members, list_wal_truncations, outline,
     repair::{RepairError, check},
 };
 use etcd_live::one_line;
@@ -40,6 +42,7 @@ pub(crate) struct DataFacts {
     revision: Option<units::Revision>,
     /// The last entry of a WAL in the data directory, if etcd is set to use another place.
     unused_wal_index: Option<u64>,
+    truncations: Vec<TruncatedWal>,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -118,6 +121,11 @@ impl DataFacts {
         own.map(|own| own.name.as_str()).filter(|name| !name.is_empty())
     }
 
+    /// Whether this file of the WAL directory has the only copy of committed writes.
+    pub(crate) fn has_lost_writes_in(&self, file: &Path) -> bool {
+        self.truncations.iter().any(|truncation| truncation.file.file_name() == file.file_name())
+    }
+
     pub(crate) fn outline(&self) -> Option<&Outline> {
         if let Contents::Data(outline) = &self.contents { Some(outline) } else { None }
     }
@@ -178,6 +186,7 @@ pub(crate) fn read(member: &mut MemberFacts) {
     let local = member.local.as_ref().filter(|local| local.wal_dir.is_some());
     let default = local.and_then(|_| outline(&StoppedMember::new(&files.data_dir, None)).ok()?.wal);
     member.data.unused_wal_index = default.map(|wal| wal.last_index);
+    member.data.truncations = list_wal_truncations(&files);
     let convert = |it: Member| {
         ListedMember {
             id: it.id,

@@ -85,6 +85,8 @@ impl Diagnosis {
             logs::diagnose,
             cluster::diagnose_availability,
             certificates::diagnose_access,
+            // This is late, because it does not explain why a member is down.
+            data::truncation::diagnose,
             stability::diagnose,
             runs::diagnose,
         ] {

@@ -289,3 +289,76 @@ fn a_directory_shows_an_alarm_and_a_member_that_never_started() {
         assert!(repair.stdout.contains("NOSPACE") && !repair.stdout.contains("intact"), "{repair}");
     });
 }
+
+/// Kills the last member after 20 large writes, and zeroes a WAL sector of the write with this
+/// number. Its database is from before all of them.
+fn zero_wal_sector(scene: &Scene, number: usize) {
+    let index = scene.members.len() - 1;
+    let database = scene.data_dir(index).join("member/snap/db");
+    scene.stop(index);
+    let old_database = fs::read(&database).unwrap();
+    scene.start_all();
+    for number in 1..=20 {
+        scene.try_put(index, &format!("late/{number:02}"), &[b'x'; 2000]).unwrap();
+    }
+    scene.kill(index);
+    fs::write(database, old_database).unwrap();
+    let key = find_in_wal(scene, index, format!("late/{number:02}").as_bytes());
+    overwrite(wal(scene, index), key.next_multiple_of(512) + 512, &[0; 512]);
+}
+
+#[test]
+fn committed_writes_that_etcd_has_truncated_are_a_fault() {
+    on_releases(|version| {
+        let scene = start(version, 1, &[]);
+        zero_wal_sector(&scene, 10);
+        let salvage = scene.shell("lifeboat repair m1 --salvage --dry-run").code_is(3);
+        assert!(!salvage.stderr.contains("--salvage"), "{salvage}");
+
+        scene.launch(0);
+        let serves = || scene.client().try_etcdctl(["get", "kept"]).code == Some(0);
+        until("a read", || serves().then_some(()), || scene.log(0));
+        scene.diagnose("c.yaml", "member_behind");
+        // The loss remains when the cluster has passed the truncated entries.
+        for _ in 0..30 {
+            scene.try_put(0, "new", b"value").unwrap();
+        }
+        let finding = scene.diagnose("c.yaml", "member_behind");
+        assert!(finding["evidence"].to_string().contains("late/12"), "{finding}");
+        let command = finding["cure"][1]["command"].as_str().unwrap();
+        scene.shell(&format!("HOME=$PWD; {command}")).ok();
+        scene.assert_cured();
+    });
+}
+
+#[test]
+fn a_truncation_that_loses_no_committed_write_is_no_fault() {
+    let assert_harmless = |scene: &Scene| {
+        scene.start_all();
+        scene.shell("ls m*/member/wal/*.wal.broken").ok();
+        scene.assert_cured();
+    };
+    // The last write is torn.
+    let scene = start(Etcd::V3_7, 1, &[]);
+    zero_wal_sector(&scene, 20);
+    let end = find_in_wal(&scene, 0, b"late/20").next_multiple_of(512) + 512;
+    overwrite(wal(&scene, 0), end, &[0; 4096]);
+    assert_harmless(&scene);
+
+    // The database has the entries already.
+    let scene = start(Etcd::V3_7, 1, &[]);
+    for key in ["late/1", "late/2", "late/3"] {
+        scene.try_put(0, key, &[b'x'; 2000]).unwrap();
+    }
+    scene.stop(0);
+    let key = find_in_wal(&scene, 0, b"late/1");
+    overwrite(wal(&scene, 0), key.next_multiple_of(512) + 512, &[0; 512]);
+    assert_harmless(&scene);
+    assert!(scene.client().etcdctl(["get", "late/3"]).stdout.contains("late/3"));
+
+    // A new leader sends the entries again.
+    let scene = start(Etcd::V3_7, 3, &[]);
+    zero_wal_sector(&scene, 10);
+    (0..2).for_each(|index| scene.stop(index));
+    assert_harmless(&scene);
+}

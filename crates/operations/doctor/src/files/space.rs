@@ -146,8 +146,9 @@ impl Disk {
             "the file system of {directory} has {}{inodes} free",
             humanize_bytes(self.free_bytes)
         );
-        let unused = self
-            .leftovers
+        let mut leftovers = self.leftovers.clone();
+        leftovers.retain(|(path, _)| !member.data.has_lost_writes_in(path));
+        let unused = leftovers
             .iter()
             .map(|(path, bytes)| format!("unused: {} ({})", show(path), humanize_bytes(*bytes)));
         let kept = self.kept.iter().map(|path| {
@@ -158,9 +159,9 @@ impl Disk {
         });
 
         let mut cure = Vec::new();
-        let freed: u64 = self.leftovers.iter().map(|(_, bytes)| bytes).sum();
-        if !self.leftovers.is_empty() {
-            let paths: Vec<_> = self.leftovers.iter().map(|(path, _)| show(path)).collect();
+        let freed: u64 = leftovers.iter().map(|(_, bytes)| bytes).sum();
+        if !leftovers.is_empty() {
+            let paths: Vec<_> = leftovers.iter().map(|(path, _)| show(path)).collect();
             let text = format!(
                 "delete the files that etcd does not use, which frees {}",
                 humanize_bytes(freed)
