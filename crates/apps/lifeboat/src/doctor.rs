@@ -16,11 +16,12 @@ use crate::{
 };
 use advice::{Selection, Verb};
 use backups::Backups;
-use doctor::{BackupFacts, Diagnosis, Examination, ExamineError, Invocation, Scope};
+use data_dir::StoppedMember;
+use doctor::{BackupFacts, Diagnosis, Examination, ExamineError, Finding, Invocation, Scope};
 use fix::FixOutcome;
 use hosts::{discover::LastSeen, quote, spec::ClusterSpec};
 use repository::ClusterName;
-use std::{path::PathBuf, pin::pin, time::Duration};
+use std::{os::unix::ffi::OsStrExt, path::PathBuf, pin::pin, time::Duration};
 
 /// How long a member may take to serve a request, unless `--command-timeout` is set.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -241,7 +242,7 @@ impl DoctorArgs {
     }
 }
 
-/// Prints doctor's cure for this host, after `repair` or `recover` has refused. The refusal keeps its
+/// Prints doctor's cure for this host, after `recover` has refused. The refusal keeps its
 /// own hint if doctor finds no fault.
 pub(crate) fn refer_to_cure(
     failure: Failure,
@@ -250,12 +251,34 @@ pub(crate) fn refer_to_cure(
     cluster: Option<ClusterName>,
 ) -> Failure {
     info_line!("looking for a cure that works on this host");
-    let args = DoctorArgs { repository: repository.clone(), cluster, ..DoctorArgs::default() };
-    let examined = args.prepare(context, selection().render(&Verb::Doctor.alone()));
-    let examined = examined.and_then(|mut doctor| block_on(doctor.examine_cluster()));
-    let Ok((_, diagnosis)) = examined else { return failure };
+    let Some(diagnosis) = diagnose(context, repository, cluster, None) else { return failure };
     let Some(fault) = diagnosis.faults().next() else { return failure };
-    stderr_line!("\n{}{}", render_finding(fault), render::render_ruled_out(&diagnosis));
+    print_cure(failure, &diagnosis, fault)
+}
+
+/// Doctor's diagnosis for another command: of this host, or else only of a member's files.
+pub(crate) fn diagnose(
+    context: &CommandContext,
+    repository: &RepositoryArgs,
+    cluster: Option<ClusterName>,
+    files: Option<&StoppedMember>,
+) -> Option<Diagnosis> {
+    let args = DoctorArgs {
+        target: files.map(|files| files.data_dir.clone()),
+        wal_dir: files.and_then(|files| files.wal_dir.clone()),
+        repository: repository.clone(),
+        cluster,
+        ..DoctorArgs::default()
+    };
+    let command = Verb::Doctor.with(args.target.iter().map(|dir| dir.as_os_str().as_bytes()));
+    let mut doctor = args.prepare(context, selection().render(&command)).ok()?;
+    let (_, diagnosis) = block_on(doctor.examine_cluster()).ok()?;
+    Some(diagnosis)
+}
+
+/// Prints the fault with its cure, and makes that the hint of another command's refusal.
+pub(crate) fn print_cure(failure: Failure, diagnosis: &Diagnosis, fault: &Finding) -> Failure {
+    stderr_line!("\n{}{}", render_finding(fault), render::render_ruled_out(diagnosis));
     let help = "follow the steps above; `lifeboat doctor` prints them with all other findings";
     // The first line of the refusal's own hint is about its cause, such as the SSH user.
     let own = failure.help.iter().filter_map(|own| own.lines().next());

@@ -8,13 +8,14 @@ use crate::{
     durability,
     facts::{MemberFacts, Observations},
     files,
-    finding::{Cause, Finding, Severity},
+    finding::{Cause, Finding, Severity, Step},
     live::FaultKind,
     logs, membership, mounts, moved, objects, obstacles, runs, stability,
 };
-use advice::FailureKind;
+use advice::{FailureKind, Verb};
 use jiff::Timestamp;
 use serde::Serialize;
+use units::Revision;
 
 /// The result of an examination.
 #[derive(Clone, Debug, Serialize)]
@@ -127,6 +128,24 @@ impl Diagnosis {
     /// The findings that are not warnings.
     pub fn faults(&self) -> impl Iterator<Item = &Finding> {
         self.findings.iter().filter(|finding| finding.severity == Severity::Fault)
+    }
+
+    /// The fault whose cure is better than a repair that takes the examined member to `revision`.
+    /// The diagnosis must be of that member's host or data directory.
+    pub fn find_better_cure(&self, revision: Revision) -> Option<&Finding> {
+        self.faults().find(|fault| {
+            let is_about_data = (Cause::DataMoved..=Cause::DataDiffers).contains(&fault.cause);
+            let is_better = |step: &Step| match step.verb {
+                // Without quorum, a repair from a base that doctor lacks may be the only way.
+                Some(Verb::Replace) => {
+                    step.host.is_none()
+                        && (step.only_if.is_none() || fault.cause != Cause::DataDamaged)
+                }
+                _ => step.restores() && step.revision > Some(revision),
+            };
+            let offers_repair = fault.cure.iter().any(|step| step.verb == Some(Verb::Repair));
+            is_about_data && !offers_repair && fault.cure.iter().any(is_better)
+        })
     }
 
     /// Whether there is a finding, if only a warning, or a check that should have run and did not.

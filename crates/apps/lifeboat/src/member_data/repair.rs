@@ -3,26 +3,30 @@ use super::{
     report::report_state_with_warnings, report_state,
 };
 use crate::{
+    backups::one_cluster,
     context::{CommandContext, block_on},
     doctor::{
         cure_check::{CureCheckArgs, describe_refusal, print_dry_run},
-        refer_to_cure, render_finding,
+        diagnose, print_cure, render_finding,
     },
     interrupt::Interrupt,
     loss::{on_loss, print_accepted},
     output::{self, Format, humanize_bytes},
-    report::Failure,
+    report::{Exit, Failure},
     warnings,
 };
 use advice::{OnLoss, quote_local_path};
-use data_dir::OfflineError;
 use data_dir::repair::{
     LaterWrites, OutdatedRepair, RepairError, RepairOptions, RepairPlan, UndoReport,
     find_outdated_repair, repair, undo_repair,
 };
-use doctor::{Cause, DryRun, Finding, Outcome, Severity, diagnose_directory};
+use data_dir::{OfflineError, StoppedMember};
+use doctor::{Cause, Diagnosis, DryRun, Finding, Outcome, Severity, diagnose_directory};
 use hosts::{discover::visit_this_host_for, platform::Installation};
-use std::{path::PathBuf, time::Duration};
+use std::{
+    path::{Path, PathBuf},
+    time::Duration,
+};
 use units::Revision;
 
 /// An etcd in a crash loop has its files open for a moment, so doctor's dry run tries again.
@@ -33,9 +37,9 @@ const LOCK_WAIT: Duration = Duration::from_millis(300);
 ///
 /// Stop etcd first. The member keeps its identity, and the replaced files are
 /// kept in DIR/lifeboat-repair-N. If etcd has purged the start of its WAL, pass
-/// --base or --repo. If the WAL is corrupted in a multi-member cluster, use
-/// `lifeboat recover replace` instead. A repair that would lose data exits with 3
-/// unless the loss is accepted.
+/// --base or --repo. If the backups have more data, or the member must be
+/// replaced, it prints that cure and exits with 5. A repair that would lose data
+/// exits with 3 unless the loss is accepted.
 ///
 /// Example:
 ///   lifeboat repair /var/lib/etcd --dry-run
@@ -116,6 +120,10 @@ impl RepairArgs {
         }
         let spool = self.aside_dir.clone().unwrap_or_else(std::env::temp_dir);
         let member = self.repository.add_to(member, &self.state.bases, &spool)?;
+        let diagnosis = self.ask_doctor(context, &member);
+        if let Some(diagnosis) = &diagnosis {
+            self.refuse_for_better_cure(&member, diagnosis)?;
+        }
         let interrupt = Interrupt::watch()?;
         let options = RepairOptions {
             aside_dir,
@@ -125,7 +133,8 @@ impl RepairArgs {
             on_plan: &mut report_plan,
             interrupted: &|| interrupt.is_requested(),
         };
-        let plan = repair(&member, options).map_err(|error| self.explain(context, error))?;
+        let plan =
+            repair(&member, options).map_err(|error| self.explain(error, diagnosis.as_ref()))?;
         let findings = self.diagnose();
         let has_fault = findings.iter().any(|it| it.severity == Severity::Fault);
         if has_fault {
@@ -146,15 +155,7 @@ impl RepairArgs {
         let member = self.state.choose_state(&self.data_dir, self.wal_dir.clone())?;
         let member = self.repository.add_to(member, &self.state.bases, &std::env::temp_dir())?;
         for _ in 0..LOCK_ATTEMPTS {
-            let options = RepairOptions {
-                aside_dir: None,
-                dry_run: true,
-                on_loss: OnLoss::Accept,
-                on_finding: &mut drop,
-                on_plan: &mut |_| {},
-                interrupted: &|| false,
-            };
-            return Ok(match repair(&member, options) {
+            return Ok(match plan_silently(&member, None) {
                 Ok(plan) if plan.database_bytes.is_some() => {
                     DryRun::Passed(Outcome::of_state(&plan.state))
                 }
@@ -170,6 +171,58 @@ impl RepairArgs {
         Ok(DryRun::Unchecked("etcd has the files open; stop it, and run doctor again".to_owned()))
     }
 
+    /// Returns `None` if there is nothing to compare the member with, or if the user has chosen
+    /// an earlier state.
+    fn ask_doctor(&self, context: &CommandContext, member: &StoppedMember) -> Option<Diagnosis> {
+        let is_of_this_host = self.is_of_this_host();
+        let has_backups = member.backups.is_some() && self.data_dir.is_dir();
+        if member.at.is_some() || !is_of_this_host && !has_backups {
+            return None;
+        }
+        info_line!("checking whether another cure keeps more data");
+        let BaseRepositoryArgs { repository, cluster, .. } = &self.repository;
+        // Unlike a repair, doctor does not assume that a repository's only cluster is meant.
+        let cluster = cluster.clone().or_else(|| {
+            repository.repo.as_ref()?;
+            block_on(async { one_cluster(&repository.open().await?, None).await }).ok()
+        });
+        diagnose(context, repository, cluster, (!is_of_this_host).then_some(member))
+    }
+
+    /// Fails with doctor's cure if another source has more data, or the member must be replaced.
+    fn refuse_for_better_cure(
+        &self,
+        member: &StoppedMember,
+        diagnosis: &Diagnosis,
+    ) -> Result<(), Failure> {
+        let Some(fault) = diagnosis.find_better_cure(Revision::UNSET) else { return Ok(()) };
+        // With flags such as --base, this repair may reach further than the one that doctor tried.
+        let plan = match plan_silently(member, self.aside_dir.as_deref()) {
+            Ok(plan) => plan,
+            // Doctor has seen a mixture of old and new files.
+            Err(RepairError::Unfinished { .. }) => return Ok(()),
+            Err(error @ RepairError::State(OfflineError::InUse { .. })) => {
+                // Its own hint is to stop etcd and retry.
+                return Err(print_cure(Failure { help: None, ..error.into() }, diagnosis, fault));
+            }
+            Err(error) => return Err(print_cure(error.into(), diagnosis, fault)),
+        };
+        let revision = Outcome::of_state(&plan.state).revision.unwrap_or_default();
+        let Some(fault) = diagnosis.find_better_cure(revision) else { return Ok(()) };
+        let message = match fault.cure.iter().filter_map(|step| step.revision).max() {
+            Some(later) if later > revision => format!(
+                "refusing to repair the member: it has revision {revision}, and another source has {later}"
+            ),
+            _ => {
+                "refusing to repair the member: it cannot rejoin its cluster with this data".into()
+            }
+        };
+        let help = (plan.cluster_size == 1 && plan.database_bytes.is_some() && !member.salvage)
+            .then(|| format!("to use this member's older data, pass --at revision:{revision}"));
+        let failure = Failure { exit: Exit::Refused, error: message.into(), help };
+        Err(print_cure(failure, diagnosis, fault))
+    }
+
     /// Whether the directory is that of the etcd which doctor examines on this host.
     fn is_of_this_host(&self) -> bool {
         let Ok(dir) = self.data_dir.canonicalize() else { return false };
@@ -183,7 +236,7 @@ impl RepairArgs {
     }
 
     /// An emptied or removed member looks damaged to a repair, but needs a different cure.
-    fn explain(&self, context: &CommandContext, error: RepairError) -> Failure {
+    fn explain(&self, error: RepairError, diagnosis: Option<&Diagnosis>) -> Failure {
         use OfflineError::{InUse, NoLog, NoState};
         let may_mislead = matches!(
             error,
@@ -193,9 +246,10 @@ impl RepairArgs {
         let needs_other_cure = may_mislead
             || matches!(error, RepairError::LostEntries { .. } | RepairError::MembersLost { .. });
         let mut failure = Failure::from(error);
-        if needs_other_cure && !self.dry_run && self.is_of_this_host() {
-            let BaseRepositoryArgs { repository, cluster, .. } = &self.repository;
-            return refer_to_cure(failure, context, repository, cluster.clone());
+        if let Some(diagnosis) = diagnosis.filter(|_| needs_other_cure && self.is_of_this_host())
+            && let Some(fault) = diagnosis.faults().next()
+        {
+            return print_cure(failure, diagnosis, fault);
         }
         if let Some(found) = Installation::of_data_dir(&self.data_dir).filter(|_| is_running) {
             failure.help = Some(format!("stop etcd with `{}`, then retry", found.stop_command()));
@@ -299,6 +353,21 @@ impl RepairArgs {
             }
         }
     }
+}
+
+fn plan_silently(
+    member: &StoppedMember,
+    aside_dir: Option<&Path>,
+) -> Result<RepairPlan, RepairError> {
+    let options = RepairOptions {
+        aside_dir,
+        dry_run: true,
+        on_loss: OnLoss::Accept,
+        on_finding: &mut drop,
+        on_plan: &mut |_| {},
+        interrupted: &|| false,
+    };
+    repair(member, options)
 }
 
 fn report_outdated(OutdatedRepair { folder, changed }: &OutdatedRepair) {

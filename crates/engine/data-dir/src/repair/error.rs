@@ -76,9 +76,9 @@ impl Explain for RepairError {
             }
             Self::State(error) => error.advice(),
             Self::Room(error) => error.advice(),
-            Self::LostEntries { .. } | Self::NotAlone { .. } => advise!(
-                "if the other members have quorum, run `lifeboat recover replace` on this member's host; otherwise, `lifeboat doctor` prints the cure"
-            ),
+            Self::LostEntries { .. } | Self::NotAlone { .. } => {
+                advise!("on this member's host, `lifeboat doctor` prints the cure")
+            }
             Self::NotAMember { .. } => advise!(
                 "create a new cluster from this data: `lifeboat restore --from-data-dir DATA_DIR --data-dir NEW`"
             ),

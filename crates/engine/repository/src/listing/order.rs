@@ -95,8 +95,9 @@ impl FallenRevision {
     pub fn advice(&self) -> Advice {
         if self.loss.is_none() {
             return advise!(
-                "check whether etcd lost data; if the cluster was reinitialised or rolled back on \
-                 purpose, run `lifeboat confirm`, or name its first backup since then: \
+                "etcd may have lost data; on one of the cluster's hosts, `lifeboat doctor` prints \
+                 the cure; if the cluster was reinitialised or rolled back on purpose, run \
+                 `lifeboat confirm`, or name its first backup since then: \
                  `lifeboat prune --first-after-reset BACKUP`"
             );
         }

@@ -75,6 +75,10 @@ impl Candidate {
         self.steps.iter_mut().find(is_checked)
     }
 
+    fn is_repair(&self) -> bool {
+        self.steps.iter().any(|step| step.verb == Some(Verb::Repair))
+    }
+
     /// The same recovery, from a source that it would not choose by itself.
     fn select(&self, source: SourceOption) -> Self {
         let mut selected = Self {
@@ -167,6 +171,8 @@ impl Observations {
                     (Outcome { revision, ..expected }, None, Some(obstacle))
                 }
                 Some(DryRun::Undecided { sources, have_diverged }) => {
+                    // A repair does not name its source, so it cannot express the user's choice.
+                    usable.retain(|found| !(have_diverged && found.candidate.is_repair()));
                     let is_new = |source: &SourceOption| {
                         usable.iter().all(|other| other.candidate.source != source.member)
                     };
