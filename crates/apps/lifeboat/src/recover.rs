@@ -8,6 +8,8 @@ mod check;
 mod confirm;
 mod cure_check;
 mod discover;
+mod explain;
+mod frontend;
 mod interrupted;
 mod last_drill;
 mod local_member;
@@ -16,7 +18,6 @@ mod plan;
 mod platform;
 mod point;
 mod progress_view;
-mod proposal;
 mod replace;
 mod rescue;
 mod result;
@@ -26,9 +27,9 @@ mod rollback_note;
 mod run;
 mod select_run;
 mod sheet;
+mod sources;
 mod status;
 mod target;
-mod unfinished;
 mod workloads;
 
 pub(crate) use check::RecoveryCheck;
@@ -108,7 +109,7 @@ impl RecoverCommand {
             _ => None,
         };
         let result = match self {
-            Self::Plan(args) => args.run(context),
+            Self::Plan(args) => args.run(context, &next),
             Self::Run(args) => args.run(context, &next),
             Self::Replace(args) => args.run(context, &next),
             Self::Rollback(args) => args.run(context, &next),

@@ -8,6 +8,7 @@
 //!
 //! | modules | role |
 //! | --- | --- |
+//! | `operation` | the entry points, `Recovery` and `Replacement`, which call all others |
 //! | `survey`, `agent` | the state of hosts and members; the agent queries etcd on its own host |
 //! | `setup` | without a cluster file: finds the hosts, and the files and backup service of each |
 //! | `planner` | gathers the facts, and turns them into a plan and its refusals |
@@ -35,6 +36,7 @@ mod guard;
 mod journal;
 mod kubernetes;
 mod left_out;
+mod operation;
 mod plan;
 mod planner;
 mod point;
@@ -69,6 +71,11 @@ pub use kubernetes::{
     LaterObjects, describe_repeats,
 };
 pub use left_out::{LeftOut, MemberList, SplitRisk, StoredMembers};
+pub use operation::{
+    BackupReader, BackupSource, FinishedRun, Frontend, Located, OperationEvent, OtherOptions,
+    Proposed, Recovery, RecoveryError, RecoveryFrontend, RecoveryOptions, Replacement,
+    ReplacementFrontend, ReplacementOptions, Start,
+};
 pub use plan::{
     AgentProgram, ChosenBackup, HeldHosts, KeyBaseline, PreflightFindings, PullSettings,
     RecoveryPlan, RevisionBump,

@@ -1,9 +1,8 @@
 //! What the commands of `recover` share: the cluster's file, the backup, the program for the hosts, the folder of runs.
 
-use super::{local_member::to_login, progress_view::show_progress};
+use super::progress_view::show_progress;
 use crate::{
     backups::setting,
-    context::CommandContext,
     doctor::cure_check::CureCheckArgs,
     report::{Exit, Failure},
 };
@@ -27,10 +26,6 @@ pub(super) struct ClusterArgs {
     /// The cluster that was found without a file, for hints.
     #[arg(skip)]
     pub(super) discovered: Arc<OnceLock<DiscoveredCluster>>,
-
-    /// The unfinished run that a new plan supersedes.
-    #[arg(skip)]
-    pub(super) outdated: Option<String>,
 
     #[command(flatten)]
     pub(super) runs: RunsArgs,
@@ -65,17 +60,6 @@ impl PatienceArgs {
     /// Prepares the connections to the hosts, and shows their progress.
     pub(super) fn connect(&self, spec: &ClusterSpec) -> Result<Fleet, Failure> {
         Ok(Fleet::new(spec, show_progress(spec))?.with_patience(self.patience))
-    }
-
-    /// The same with the etcd user of the command line, if it has one.
-    pub(super) fn connect_as_user(
-        &self,
-        context: &CommandContext,
-        spec: &ClusterSpec,
-    ) -> Result<Fleet, Failure> {
-        let mut fleet = self.connect(spec)?;
-        fleet.login = to_login(&context.connection.connect_options()?);
-        Ok(fleet)
     }
 
     /// The same for a stored run, which may also query members on other hosts.

@@ -3,7 +3,7 @@
 use super::{
     args::ClusterArgs,
     next_commands::NextCommands,
-    point::{HeldPoint, hold_against_pruning, resolve_point},
+    point::resolve_point,
     rescue::{RescueArgs, offer_member_data},
 };
 use crate::{
@@ -12,8 +12,7 @@ use crate::{
     context::block_on,
     default_config,
     encryption_at_rest::EncryptionArgs,
-    interrupt::{Interrupt, block_on_unless},
-    loss::{print_accepted, require_acceptance},
+    loss::{on_loss, print_accepted},
     member_data::{FileBackup, RepositoryBackups, refuse_unread_wal},
     report::{Exit, Failure},
     source_args::{
@@ -21,34 +20,24 @@ use crate::{
         refuse_point_operand,
     },
 };
-use ::backup::{
-    fetch::{FetchError, From as FetchFrom},
-    import,
-};
-use codec::Identities;
+use ::backup::{fetch::FetchError, import};
 use data_dir::BackupSupply;
-use futures::FutureExt;
-use history::{HistoryAccess, RestorePoint};
+use history::RestorePoint;
 use hosts::{discover::KnownMembers, spec::ClusterSpec};
-use prefetch::Prefetch;
 use recover::{
-    BackupLocation, ChosenBackup, Goal, HostSetup, Journal, KeyBaseline, PlanError, PlanRequest,
-    PullSettings, RecoveryPlan, RescueSource, is_snapshot_file, select_cluster, select_point,
+    BackupLocation, BackupReader, BackupSource, ChosenBackup, Goal, PlanError, PlanRequest,
+    PullSettings, RecoveryOptions, RecoveryPlan, RescueSource, is_snapshot_file, select_cluster,
+    select_point,
 };
 use repository::{ClusterName, Repository, RepositoryError};
 use snapshot::{DigestRule, Snapshot, SnapshotError};
-use source::{
-    CheckedPoint, LineChoice, LiveState, PlainSnapshot, RequestedBump, ResolvedPoint,
-    to_unnamed_point,
-};
+use source::{LineChoice, LiveState, RequestedBump, to_unnamed_point};
 use std::{
-    collections::BTreeMap,
     path::{Path, PathBuf},
     sync::Arc,
 };
 
 mod export_source;
-mod prefetch;
 mod repositories;
 mod request;
 mod secrets;
@@ -113,11 +102,11 @@ pub(super) struct BackupArgs {
 
     /// Do not start backups on the recovered hosts, as in a rehearsal
     #[arg(long)]
-    pub(super) no_backups: bool,
+    no_backups: bool,
 
     /// Former members' addresses that another cluster now uses
     #[arg(long, value_name = "HOST,…", value_delimiter = ',')]
-    pub(super) unrelated_hosts: Vec<String>,
+    unrelated_hosts: Vec<String>,
 
     #[command(flatten)]
     encryption: EncryptionArgs,
@@ -144,98 +133,14 @@ pub(super) struct BackupArgs {
     is_repo_chosen: bool,
 }
 
-/// A backup that was found, with everything needed to fetch it.
-pub(super) struct BackupSource {
-    pub(super) chosen: ChosenBackup,
-    pub(super) point: ResolvedPoint,
-    prefetch: Option<Prefetch>,
-    /// The backup, if the plan has already read it.
-    pub(super) fetched: Option<CheckedPoint>,
-}
-
-impl BackupSource {
-    fn of_file(
-        chosen: ChosenBackup,
-        path: PathBuf,
-        identities: Identities,
-        rule: DigestRule,
-    ) -> Self {
-        let location = FetchFrom::File(path);
-        let plain = PlainSnapshot { location, identities, rule, notices: print_notices() };
-        Self { chosen, point: ResolvedPoint::Plain(Box::new(plain)), prefetch: None, fetched: None }
+/// Adds the member lists of all backups and history.
+fn read_member_lists(source: &mut BackupSource) -> Result<(), Failure> {
+    let Some(point) = source.point.in_repository() else { return Ok(()) };
+    let lists = source.chosen.member_lists.get_or_insert_default();
+    if let Err(error) = block_on(async { Ok(lists.read(point).await) })? {
+        warning!("cannot search all backups and history for members: {error}");
     }
-
-    /// The snapshot that was fetched from a member.
-    pub(super) fn of_member(journal: &Journal, bytes: u64) -> Self {
-        let chosen = ChosenBackup { bytes, ..ChosenBackup::default() };
-        let path = journal.rescued_snapshot_path();
-        Self::of_file(chosen, path, Identities::none(), DigestRule::Required)
-    }
-
-    /// The repository and cluster, unless the backup is a file.
-    pub(super) fn repository_access(&self) -> Option<&HistoryAccess> {
-        Some(&self.point.in_repository()?.access)
-    }
-
-    /// The members in the backup. A compressed file needs [`BackupArgs::unpack_file`] first.
-    pub(super) fn list_members(&self) -> Option<KnownMembers> {
-        match self.point.in_repository() {
-            Some(point) => Some((&point.chosen.backup.manifest).into()),
-            None => self.chosen.list_file_members(),
-        }
-    }
-
-    /// Reads the store, so it must precede [`BackupArgs::start_prefetch`].
-    fn with_member_lists(mut self) -> Result<Self, Failure> {
-        let Some(point) = self.point.in_repository() else { return Ok(self) };
-        let lists = self.chosen.member_lists.get_or_insert_default();
-        if let Err(error) = block_on(async { Ok(lists.read(point).await) })? {
-            warning!("cannot search all backups and history for members: {error}");
-        }
-        Ok(self)
-    }
-
-    /// Finds the point's key count and etcd version. This reads any history that was not fetched.
-    pub(super) fn count_keys(&mut self, interrupt: Option<&Interrupt>) -> Result<(), Failure> {
-        let ResolvedPoint::Repository(point) = &mut self.point else { return Ok(()) };
-        if let Some(counted) = self.fetched.as_ref().and_then(CheckedPoint::in_repository) {
-            **point = counted.clone();
-        } else if point.chosen.replays_changes() {
-            block_on_unless(interrupt, point.count_keys().map(Ok))?;
-        }
-        self.chosen.keys = describe_keys(point);
-        self.chosen.baseline = Some(KeyBaseline::of_point(point));
-        self.chosen.version.clone_from(&point.etcd_version);
-        Ok(())
-    }
-
-    /// Refuses a point with a loss that is not accepted, before a run asks for its confirmation.
-    pub(super) fn check_losses(&self) -> Result<(), Failure> {
-        self.point.in_repository().map_or(Ok(()), |point| require_acceptance(&point.list_losses()))
-    }
-
-    /// The same for the losses that the plan's data has. A member that is ahead of everything in
-    /// the repository has the writes that the point lacks.
-    pub(super) fn check_losses_of(&self, plan: &RecoveryPlan) -> Result<(), Failure> {
-        let Some(point) = self.point.in_repository() else { return Ok(()) };
-        match &plan.rescue {
-            _ if plan.files_only => Ok(()),
-            Some(rescue) if !rescue.is_chosen => Ok(()),
-            Some(_) if plan.estimate_revision() >= self.chosen.highest => {
-                require_acceptance(&point.list_lasting_losses())
-            }
-            _ => self.check_losses(),
-        }
-    }
-
-    /// Stops the download of a backup that is not restored.
-    pub(super) fn cancel_prefetch(&mut self) {
-        self.prefetch = None;
-    }
-
-    pub(super) fn hold_against_pruning(&self) -> Option<HeldPoint> {
-        hold_against_pruning(self.point.in_repository()?)
-    }
+    Ok(())
 }
 
 impl BackupArgs {
@@ -254,20 +159,28 @@ impl BackupArgs {
         Ok(())
     }
 
-    /// Unpacks a compressed or encrypted file to `folder`, to read its member list. The snapshot
-    /// is kept in `source`.
-    pub(super) fn unpack_file(
-        &self,
-        source: &mut BackupSource,
-        folder: &Path,
-        interrupt: Option<&Interrupt>,
-    ) -> Result<(), Failure> {
-        if source.list_members().is_none() {
-            let point = self.fetch_backup(source, folder, interrupt)?;
-            source.chosen.add_unpacked(&point.snapshot);
-            source.fetched = Some(point);
+    pub(super) fn to_reader(&self) -> BackupReader {
+        BackupReader {
+            spool_dir: self.spool_dir.clone(),
+            on_loss: on_loss(),
+            notices: print_notices(),
+            watch: |bytes| Show::reading(bytes).watcher(),
+            on_finding: print_finding,
+            on_accepted: print_accepted,
+            describe_keys,
         }
-        Ok(())
+    }
+
+    /// The options that these flags set.
+    pub(super) fn to_options(&self, cluster: &str) -> RecoveryOptions {
+        RecoveryOptions {
+            cluster: cluster.to_owned(),
+            has_point: self.has_point(),
+            has_member: self.rescue.is_requested(),
+            is_rehearsal: self.no_backups,
+            unrelated_hosts: self.unrelated_hosts.clone(),
+            ..RecoveryOptions::default()
+        }
     }
 
     /// Selects the cluster of a command without a cluster file. The repository is opened only if
@@ -365,7 +278,7 @@ impl BackupArgs {
             self.choose_repository(spec)?;
         }
         match (self.find_backup(spec), self.rescue.is_requested()) {
-            (Ok(source), _) => source.with_member_lists().map(Some),
+            (Ok(mut source), _) => read_member_lists(&mut source).map(|()| Some(source)),
             (Err(failure), true) => {
                 stderr_line!("no backup to compare with: {}", failure.error);
                 Ok(None)
@@ -387,12 +300,6 @@ impl BackupArgs {
         self.at.as_ref().is_some_and(|at| at.point != RestorePoint::Latest)
     }
 
-    pub(super) fn apply_no_backups(&self, setups: &mut BTreeMap<String, HostSetup>) {
-        if self.no_backups {
-            setups.values_mut().for_each(|it| it.mark_as_rehearsal("--no-backups was passed"));
-        }
-    }
-
     /// Whether a flag names the backup.
     pub(super) fn is_named(&self) -> bool {
         self.backup.is_some() || self.repository.repo.is_some()
@@ -400,7 +307,10 @@ impl BackupArgs {
 
     /// Finds the backup that an earlier run has chosen.
     pub(super) fn find_planned_backup(&self, plan: &RecoveryPlan) -> Result<BackupSource, Failure> {
-        let as_planned = |source| BackupSource { chosen: plan.backup.clone(), ..source };
+        let as_planned = |mut source: BackupSource| {
+            source.chosen = plan.backup.clone();
+            source
+        };
         let Some(point) = plan.backup.to_fixed_point() else {
             return self.open_file(Path::new(&plan.backup.from)).map(as_planned);
         };
@@ -442,7 +352,7 @@ impl BackupArgs {
     ) -> Result<KnownMembers, Failure> {
         let spec = ClusterSpec { cluster, ..ClusterSpec::default() };
         let mut source = self.find_backup(&spec)?;
-        self.unpack_file(&mut source, &std::env::temp_dir(), None)?;
+        block_on(async { Ok(source.unpack(&std::env::temp_dir()).await?) })?;
         source.list_members().filter(|known| !known.members.is_empty()).ok_or_else(|| {
             let message = format!("{} has no member list", source.chosen.from);
             Failure::new(Exit::Usage, message, "list the hosts with --discover")
@@ -515,7 +425,7 @@ impl BackupArgs {
         if !is_wrapped && !self.skip_hash_check && lacks_digest() {
             return Err(SnapshotError::NoDigest { path: absolute }.into());
         }
-        Ok(BackupSource::of_file(chosen, absolute, self.identities.read()?, rule))
+        Ok(BackupSource::of_file(chosen, absolute, self.identities.read()?, rule, self.to_reader()))
     }
 
     fn open_repository(
@@ -575,12 +485,7 @@ impl BackupArgs {
             source.elsewhere = find_elsewhere(self.repository.config.as_deref(), cluster.as_ref());
         }
         let point = block_on(resolve_point(source.with_keyring(self.encryption.load()?)))?;
-        Ok(BackupSource {
-            chosen: ChosenBackup::of_point(&point),
-            point: ResolvedPoint::Repository(point),
-            prefetch: None,
-            fetched: None,
-        })
+        Ok(BackupSource::of_point(point, self.to_reader()))
     }
 
     /// The margin by which the revision is raised.
@@ -612,9 +517,8 @@ impl BackupArgs {
             ),
         };
         Ok(PlanRequest {
-            on_loss: crate::loss::on_loss(),
+            on_loss: on_loss(),
             goal,
-            unrelated_hosts: self.unrelated_hosts.clone(),
             margin: self.bump_margin()?,
             pull: self.pull_settings(spec)?,
             source: Some(self.to_request(spec)),
@@ -654,54 +558,6 @@ impl BackupArgs {
                 next.rollback(&plan.run)
             ),
         ))
-    }
-
-    /// Starts to download the backup to `folder`, unless a flag names another one. A point in
-    /// history is fetched later: its replay prints notices, and sets a hold that it must remove.
-    ///
-    /// So is any point but the latest, because the search for undone changes then reads the
-    /// store. Two runtimes would share its connections, and the first to end would cut them.
-    pub(super) fn start_prefetch(&self, source: &mut BackupSource, folder: &Path) {
-        if let Some(point) = source.point.in_repository()
-            && point.chosen.replay.is_none()
-            && point.requested == RestorePoint::Latest
-        {
-            let spool = self.spool_dir.as_deref().unwrap_or(folder);
-            source.prefetch = Some(Prefetch::start(point.with_spool_dir(spool)));
-        }
-    }
-
-    /// Fetches the backup to `folder`, unless a flag names another one, and checks it.
-    pub(super) fn fetch_backup(
-        &self,
-        source: &mut BackupSource,
-        folder: &Path,
-        interrupt: Option<&Interrupt>,
-    ) -> Result<CheckedPoint, Failure> {
-        if let Some(point) = source.fetched.take() {
-            return Ok(point);
-        }
-        let spool = self.spool_dir.as_deref().unwrap_or(folder);
-        let loading = async {
-            match source.prefetch.take() {
-                Some(prefetch) => prefetch.finish().await,
-                None => {
-                    let known = source.chosen.bytes;
-                    let watch =
-                        |bytes| Show::reading(if bytes == 0 { known } else { bytes }).watcher();
-                    let point = source.point.try_clone().expect("a backup is not loaded yet");
-                    Ok(point.load(spool, watch).await?)
-                }
-            }
-        };
-        let point = block_on_unless(interrupt, loading)?.check(print_finding)?;
-        // A replay can find further losses, which the check has accepted.
-        point
-            .in_repository()
-            .iter()
-            .flat_map(|point| point.list_losses())
-            .for_each(|loss| print_accepted(&loss));
-        Ok(point)
     }
 }
 

@@ -1,7 +1,7 @@
 //! `recover plan CLUSTER.yaml --discover …`: the cluster's file, found instead of written.
 
 use super::{
-    backup::{BackupArgs, BackupSource},
+    backup::BackupArgs,
     platform::{print_if_discovered, refuse_replacement},
 };
 use crate::{
@@ -21,6 +21,7 @@ use hosts::{
     spec::{ClusterName, ClusterSpec, SshSettings},
     ssh::is_this_machine,
 };
+use recover::BackupSource;
 use std::{
     collections::BTreeMap,
     fs::OpenOptions,

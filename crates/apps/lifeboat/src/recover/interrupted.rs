@@ -33,7 +33,7 @@ pub(super) fn describe_run(
     }
     let help = match run_state {
         _ if is_rollback => format!("to continue the rollback, run `{}`", next.rollback(run)),
-        RunState::Unfinished => next.after_stop(&plan),
+        RunState::Unfinished => next.after_stop(run),
         _ => "run the same command again when you are ready".to_owned(),
     };
     Ok(Failure::new(Exit::Interrupted, format!("interrupted; no data was lost; {state}"), help))

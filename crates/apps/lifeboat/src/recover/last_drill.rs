@@ -1,31 +1,30 @@
 //! The line of a plan that shows the last drill.
 
+use crate::context::block_on;
 use history::HistoryAccess;
 use jiff::Timestamp;
 use recover::RecoveryPlan;
 use repository::drills::DrillCause;
 use status::{DrillFacts, format_recovery_time};
 use std::time::Duration;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::timeout;
 use units::ago;
 
-/// How long the reports may take, if the hosts respond sooner.
+/// How long the reports may take.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The drills of a cluster, or none if they were not read in time.
 pub(super) struct KnownDrills(Option<(DrillFacts, Option<f64>)>);
 
 impl KnownDrills {
-    /// Starts reading in the background. The future returns what was read.
-    pub(super) fn start_reading(access: &HistoryAccess) -> impl Future<Output = Self> + use<> {
-        let (repository, cluster) = (access.repository.clone(), access.cluster.clone());
-        let read = tokio::spawn(async move {
-            let facts = DrillFacts::read(&repository, &cluster, Timestamp::now()).await;
-            let recovery = facts.read_recovery_seconds(&repository, &cluster).await;
+    pub(super) fn read(access: &HistoryAccess) -> Self {
+        let HistoryAccess { repository, cluster, .. } = access;
+        let read = async {
+            let facts = DrillFacts::read(repository, cluster, Timestamp::now()).await;
+            let recovery = facts.read_recovery_seconds(repository, cluster).await;
             (facts, recovery)
-        });
-        let read = timeout_at(Instant::now() + TIMEOUT, read);
-        async { Self(read.await.ok().and_then(Result::ok)) }
+        };
+        Self(block_on(async { Ok(timeout(TIMEOUT, read).await.ok()) }).unwrap_or_default())
     }
 
     pub(super) fn has_failed(&self) -> bool {

@@ -138,6 +138,10 @@ impl NextCommands {
         Some(match error {
             RunError::Replace(error) => self.suggest_instead_of_replacing(error)?,
             RunError::NoEtcdUser => super::review::LOGIN.to_owned(),
+            RunError::NotSuspended { .. } => {
+                "run the same command to try again, or with --suspend-jobs=false to let them run"
+                    .to_owned()
+            }
             RunError::RollingBack { run } => format!("finish the rollback: {}", self.rollback(run)),
             RunError::Unfinished { run, replaces } => {
                 let (resume, rollback) = (self.resume(replaces.as_deref()), self.rollback(run));
@@ -214,8 +218,8 @@ impl NextCommands {
     }
 
     /// What to do after a run was interrupted.
-    pub(super) fn after_stop(&self, plan: &RecoveryPlan) -> String {
-        format!("run the same command to resume; `{}` rolls the run back", self.rollback(&plan.run))
+    pub(super) fn after_stop(&self, run: &str) -> String {
+        format!("run the same command to resume; `{}` rolls the run back", self.rollback(run))
     }
 
     /// Describes hosts that another run holds, and what to do about it. `here` is how far that run is, if this machine has it.

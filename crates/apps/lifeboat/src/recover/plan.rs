@@ -4,10 +4,14 @@ use super::{
     args::{ClusterArgs, PatienceArgs, ProgramArgs, make_file_optional},
     backup::BackupArgs,
     discover::DiscoverArgs,
+    explain::explain,
+    frontend::{CommandLine, Confirmation},
+    local_member::to_login,
+    next_commands::NextCommands,
     platform::{parse_platform, print_selected},
-    proposal::{Proposal, Purpose},
     review::Layout,
     run::RunArgs,
+    sources::Sources,
     target::Target,
 };
 use crate::{
@@ -18,7 +22,7 @@ use crate::{
     source_args::PointUse,
 };
 use hosts::platform::Platform;
-use recover::{RecoveryPlan, Review};
+use recover::{Recovery, RecoveryOptions, RecoveryPlan, Review};
 
 /// Print the recovery plan: the point, what is lost, and what changes
 ///
@@ -65,7 +69,11 @@ pub(crate) struct PlanArgs {
 }
 
 impl PlanArgs {
-    pub(super) fn run(mut self, context: &CommandContext) -> Result<(), Failure> {
+    pub(super) fn run(
+        mut self,
+        context: &CommandContext,
+        next: &NextCommands,
+    ) -> Result<(), Failure> {
         self.backup.take_operand(&mut self.cluster)?;
         if self.as_shell && self.cluster.spec.is_none() {
             let help = "name a cluster file, and pass the snapshot to --backup";
@@ -93,29 +101,31 @@ impl PlanArgs {
             self.backup.usage = Some(PointUse::Compare);
         }
         let layout = if self.as_shell { Layout::Script } else { Layout::new(self.verbose) };
-        let located =
-            target.locate(context, &self.cluster, &self.discover, &mut self.backup, None)?;
-        let Self { cluster, backup, program, patience, .. } = &self;
-        let proposal = Proposal {
+        let options = self.backup.to_options(&target.name);
+        let queries_etcd = self.ask || must_query(&self.cluster, &options);
+        let frontend = CommandLine {
             context,
-            cluster,
-            backup,
-            program,
-            patience,
-            request: backup.to_plan_request(&located.found.spec)?,
-            purpose: dry_run(cluster, backup, self.ask),
+            cluster: &self.cluster,
+            program: &self.program,
+            patience: &self.patience,
+            next,
+            login: to_login(&context.connection.connect_options()?),
             verbose: layout != Layout::Brief,
-            interrupt: &Interrupt::watch()?,
+            confirmation: Confirmation::Prompt,
+            interrupt: Interrupt::default(),
+            selection: Sources { target, discover: &self.discover, backup: self.backup },
         };
-        let proposed = proposal.plan(located)?;
-        print_with_next(cluster, &proposed.plan, &proposed.review, layout)?;
-        proposed.check_losses()
+        let mut recovery = Recovery { frontend, options: &options };
+        let located = recovery.frontend.locate_for_dry_run()?;
+        let proposed = recovery.plan(located, queries_etcd, None).map_err(explain)?;
+        print_with_next(&self.cluster, &proposed.plan, &proposed.review, layout)?;
+        Ok(proposed.check_losses()?)
     }
 }
 
 /// With a cluster file, a dry run copies nothing to the hosts unless it has to.
-pub(super) fn dry_run(cluster: &ClusterArgs, backup: &BackupArgs, asks: bool) -> Purpose<'static> {
-    Purpose::DryRun { queries_etcd: asks || backup.rescue.is_requested() || cluster.spec.is_none() }
+pub(super) fn must_query(cluster: &ClusterArgs, options: &RecoveryOptions) -> bool {
+    options.has_member || cluster.spec.is_none()
 }
 
 /// Prints a recovery's plan, and the command that runs it.

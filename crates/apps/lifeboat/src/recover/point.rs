@@ -1,19 +1,14 @@
 //! The point of a repository that a cluster is brought back to: a backup, and the history on top of it.
 
-use crate::{context::block_on, report::Failure, source_args::OpenedSource};
-use history::{HistoryAccess, HistoryError};
+use crate::{report::Failure, source_args::OpenedSource};
+use history::HistoryError;
 use jiff::Timestamp;
-use repository::{keep::PinName, listing::FindError};
+use repository::listing::FindError;
 use source::{RepositoryPoint, ResolvedPoint, SourceError};
-use std::time::Duration;
-use tokio::time::timeout;
 
 /// What `--at` accepts besides a name.
 const POINTS: &str =
     "`newest`, `revision:N`, `time:2026-11-22T16:00Z`, `mark:NAME` and `before-delete:KEY`";
-
-/// A recovery does not wait longer for a store to take a hold, or to give it back.
-const HOLD_PATIENCE: Duration = Duration::from_secs(10);
 
 /// Resolves `at`, and prints the choice and its warnings.
 pub(super) async fn resolve_point(source: OpenedSource) -> Result<Box<RepositoryPoint>, Failure> {
@@ -38,30 +33,5 @@ fn improve_advice(failure: Failure) -> Failure {
             ..failure
         },
         _ => failure,
-    }
-}
-
-/// Holds the point, if it lies in history and the repository may be written to.
-pub(super) fn hold_against_pruning(point: &RepositoryPoint) -> Option<HeldPoint> {
-    let RepositoryPoint { access, chosen, .. } = point;
-    let held = block_on(async { Ok(timeout(HOLD_PATIENCE, access.hold_point(chosen)).await) });
-    Some(HeldPoint { access: access.clone(), mark: held.ok()?.ok()??, is_left_in_place: false })
-}
-
-/// A point that pruning leaves alone until this is dropped, for a day at most.
-pub(super) struct HeldPoint {
-    access: HistoryAccess,
-    mark: PinName,
-    /// Whether the hold stays when this is dropped, for a run that may be continued.
-    pub(super) is_left_in_place: bool,
-}
-
-impl Drop for HeldPoint {
-    fn drop(&mut self) {
-        if !self.is_left_in_place {
-            let removal = self.access.repository.remove_mark(&self.access.cluster, &self.mark);
-            // A hold that stays behind expires.
-            let _ = block_on(async { Ok(timeout(HOLD_PATIENCE, removal).await) });
-        }
     }
 }

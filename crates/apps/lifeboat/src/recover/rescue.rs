@@ -1,20 +1,13 @@
 //! `--from-member`: the data that a member has left, in place of a backup.
 
-use super::{backup::BackupSource, confirm::unless_interrupted, next_commands::NextCommands};
+use super::next_commands::NextCommands;
 use crate::{
-    interrupt::Interrupt,
-    loss::{on_loss, print_accepted},
-    member_data::report_state,
     report::{Exit, Failure},
     selection::suggest,
 };
 use advice::{Advice, LossRefused};
-use data_dir::BackupSupply;
 use hosts::spec::{ClusterSpec, WantedMember};
-use recover::{
-    ChosenBackup, Fleet, MemberDataError, RecoveryPlan, RecoveryRun, RunError, most_recent_data,
-};
-use std::{path::Path, sync::Arc};
+use recover::{ChosenBackup, MemberDataError, RecoveryPlan, RunError, most_recent_data};
 
 /// Whether a member's data are taken, and how.
 #[derive(Clone, Debug, Default, clap::Args)]
@@ -153,56 +146,6 @@ pub(super) fn offer_member_data(failure: Failure) -> Failure {
     Failure { help: Some(help), ..failure }
 }
 
-/// Fetches the data of the member to this machine.
-pub(super) fn fetch_member_data(
-    run: &RecoveryRun<'_>,
-    bases: Option<Arc<dyn BackupSupply>>,
-    interrupt: &Interrupt,
-) -> Result<BackupSource, Failure> {
-    let (fetched, losses) = unless_interrupted(interrupt, async {
-        run.rescue_member_data(bases, on_loss(), &report_state).await.map_err(|error| match error {
-            RunError::SourceUnusable(error) => explain_damaged_data(run.plan, *error),
-            RunError::SourceBehind(error) => {
-                explain_member_data(*error, run.plan.other_backup.as_ref())
-            }
-            RunError::SourceIncomplete(refused) => explain_loss(run.plan, refused),
-            error => error.into(),
-        })
-    })?;
-    losses.iter().for_each(print_accepted);
-    let member = run.plan.rescue.as_ref().map(|rescue| rescue.member.as_str());
-    stderr_line!("{}", fetched.describe(member.unwrap_or_default()));
-    Ok(BackupSource::of_member(run.journal, fetched.bytes))
-}
-
-/// Rebuilds a member's damaged data for a dry run, so that it ends as the run would. The files of
-/// a running member cannot be read reliably.
-pub(super) fn rehearse_member_data(
-    mut plan: RecoveryPlan,
-    fleet: &Fleet,
-    supply_bases: impl FnOnce(&RecoveryPlan, &Path) -> Option<Arc<dyn BackupSupply>>,
-    interrupt: &Interrupt,
-) -> Result<(), Failure> {
-    if !plan.rescue.as_ref().is_some_and(|rescue| rescue.is_gathered && !rescue.etcd_runs) {
-        return Ok(());
-    }
-    let folder = tempfile::tempdir()?;
-    let bases = supply_bases(&plan, folder.path());
-    let trial = async { Ok::<_, Failure>(plan.try_member_data(fleet, bases, folder.path()).await) };
-    match unless_interrupted(interrupt, trial)? {
-        Ok(state) => {
-            report_state(&state);
-            on_loss().check(&state.list_losses()).map_err(|refused| explain_loss(&plan, refused))
-        }
-        Err(error) if error.is_damaged_source() => Err(explain_damaged_data(&plan, error)),
-        // The temporary directory may be too small, which the run does not use.
-        Err(error) => {
-            warning!("cannot check the member's data: {}", etcd_live::one_line(&error));
-            Ok(())
-        }
-    }
-}
-
 pub(super) fn offer_backup(plan: &RecoveryPlan) -> String {
     match &plan.other_backup {
         Some(backup) => format!("\nhelp: to restore the backup, {}", backup.describe_selection()),
@@ -211,7 +154,7 @@ pub(super) fn offer_backup(plan: &RecoveryPlan) -> String {
 }
 
 /// A loss of damaged data has no remedy of its own.
-fn explain_loss(plan: &RecoveryPlan, refused: LossRefused) -> Failure {
+pub(super) fn explain_loss(plan: &RecoveryPlan, refused: LossRefused) -> Failure {
     if refused.losses().iter().any(|loss| loss.remedy != Advice::NONE) {
         return refused.into();
     }
@@ -222,7 +165,7 @@ fn explain_loss(plan: &RecoveryPlan, refused: LossRefused) -> Failure {
 }
 
 /// Explains damage that was found only when all data were read.
-fn explain_damaged_data(plan: &RecoveryPlan, error: RunError) -> Failure {
+pub(super) fn explain_damaged_data(plan: &RecoveryPlan, error: RunError) -> Failure {
     let member = plan.rescue.as_ref().map(|rescue| rescue.member.as_str()).unwrap_or_default();
     let mut help = format!(
         "{member}'s data is unusable; the cluster is in its previous state, and nothing else was changed"

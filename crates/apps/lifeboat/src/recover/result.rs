@@ -5,20 +5,17 @@ use crate::{
     interrupt::Interrupt, output, report::Failure, selection::selection, stderr::clear_live_table,
 };
 use hosts::{discover::remote_host_of_url, platform::replace_advice, quote};
-use recover::{
-    BuiltData, MemberReplacement, RecoveryPlan, RecoveryRun, VerifiedCluster, list_old_data,
-};
+use recover::{FinishedRun, RecoveryPlan, VerifiedCluster, list_old_data};
 use std::time::Duration;
 
 pub(super) fn print_recovery(
-    run: &RecoveryRun<'_>,
-    built: &BuiltData,
-    verified: &VerifiedCluster,
+    finished: &FinishedRun,
     elapsed: Duration,
     next: &NextCommands,
     interrupt: &Interrupt,
 ) -> Result<(), Failure> {
-    let (plan, cluster) = (run.plan, &run.plan.spec.cluster);
+    let FinishedRun { plan, built, verified, .. } = finished;
+    let cluster = &plan.spec.cluster;
     clear_live_table();
     output::print_result(&list_old_data(plan))?;
     if plan.files_only {
@@ -31,7 +28,7 @@ pub(super) fn print_recovery(
     stderr_line!("recovered {cluster} in {:.1} s", elapsed.as_secs_f64());
     let (rollback, commit) = (next.rollback(&plan.run), next.commit(&plan.run));
     stderr_line!("help: `{rollback}` restores the old data, until you run `{commit}`");
-    print_remaining_work(run, built, interrupt);
+    print_remaining_work(&finished.run(), built, interrupt);
     if !plan.absent_hosts.is_empty() {
         let hosts = plan.absent_hosts.join(", then on ");
         stderr_line!("help: to add the other members, on {hosts}, {}", suggest_rejoining(plan));
@@ -88,12 +85,11 @@ fn suggest_rejoining(plan: &RecoveryPlan) -> String {
 }
 
 pub(super) fn print_replacement(
-    plan: &RecoveryPlan,
-    replacement: &MemberReplacement,
-    verified: &VerifiedCluster,
+    FinishedRun { plan, verified, .. }: &FinishedRun,
     elapsed: Duration,
     next: &NextCommands,
 ) -> Result<(), Failure> {
+    let replacement = plan.replace.as_ref().expect("the run has replaced a member");
     clear_live_table();
     output::print_result(&list_old_data(plan))?;
     stderr_line!("replaced {} in {:.1} s", replacement.member, elapsed.as_secs_f64());

@@ -2,10 +2,8 @@
 
 use super::{
     args::ClusterArgs,
-    backup::ask_for_backup,
     next_commands::{NextCommands, write_replace_command},
     plan::write_run_command,
-    rescue::explain_member_data,
     target::suggest_hosts,
 };
 use crate::{
@@ -16,9 +14,8 @@ use crate::{
 use hosts::{platform::replace_advice, quote, service::STOP_ETCD_POD, spec::Service};
 use jiff::Timestamp;
 use recover::{
-    ClusterInUse, DistantSource, HostSetup, PlanError, PlanFacts, PlanRequest, RecoveryPlan,
-    Refusal, Review, RunError, plan_run, render_brief, render_runbook, render_shell_script,
-    render_summary,
+    ClusterInUse, DistantSource, HostSetup, RecoveryPlan, Refusal, Review, render_brief,
+    render_runbook, render_shell_script, render_summary,
 };
 
 /// The hint for a member that denies access.
@@ -37,17 +34,6 @@ impl Layout {
     pub(super) fn new(verbose: bool) -> Self {
         if verbose { Self::Verbose } else { Self::Brief }
     }
-}
-
-pub(super) fn make_plan(
-    request: &PlanRequest,
-    facts: &PlanFacts,
-) -> Result<(RecoveryPlan, Review), Failure> {
-    plan_run(request, facts).map_err(|error| match error {
-        PlanError::MemberData(error) => explain_member_data(error, facts.backup.as_ref()),
-        PlanError::NoSource => ask_for_backup(),
-        PlanError::Replace(error) => RunError::from(error).into(),
-    })
 }
 
 impl ClusterArgs {

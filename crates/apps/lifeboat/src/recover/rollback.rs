@@ -3,11 +3,11 @@
 use super::{
     args::PatienceArgs,
     confirm::{confirm_by_name, unless_interrupted},
+    explain::explain_stop,
     local_member::to_login,
     next_commands::NextCommands,
     progress_view::show_progress,
     rollback_note::note_rollback,
-    run::explain_stop,
     select_run::RunSelector,
 };
 use crate::{

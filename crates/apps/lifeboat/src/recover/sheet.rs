@@ -52,15 +52,6 @@ impl SheetArgs {
         Ok(())
     }
 
-    /// A sheet that changes only this host needs no confirmation if there is no terminal, unless
-    /// members that cannot be reached may have quorum.
-    pub(super) fn is_unattended(&self, plan: &RecoveryPlan, may_split: bool) -> bool {
-        self.sheet
-            && !may_split
-            && !io::stdin().is_terminal()
-            && matches!(&plan.hosts()[..], [only] if only.is_local())
-    }
-
     /// How long etcd may take to become healthy.
     pub(super) fn read_timeout(&self) -> Result<Option<Duration>, Failure> {
         let text = setting(None, "WAIT_SECONDS").filter(|_| self.sheet);
@@ -73,4 +64,12 @@ impl SheetArgs {
             )
         })
     }
+}
+
+/// A sheet that changes only this host needs no confirmation if there is no terminal, unless
+/// members that cannot be reached may have quorum.
+pub(super) fn is_unattended(plan: &RecoveryPlan, may_split: bool) -> bool {
+    !may_split
+        && !io::stdin().is_terminal()
+        && matches!(&plan.hosts()[..], [only] if only.is_local())
 }

@@ -2,7 +2,8 @@
 
 use super::{
     args::{ClusterArgs, ProgramArgs, RunsArgs},
-    backup::{BackupArgs, BackupSource, ask_for_backup},
+    backup::{BackupArgs, ask_for_backup},
+    confirm::unless_interrupted,
     discover::DiscoverArgs,
     platform::print_selected,
 };
@@ -18,23 +19,14 @@ use hosts::{
     ssh::is_this_machine,
 };
 use recover::{
-    DiscoveredCluster, DiscoveryError, DiscoveryRequest, HostAmbiguity, RecoveryPlan, RunStore,
+    DiscoveredCluster, DiscoveryError, DiscoveryRequest, HostAmbiguity, Located, RecoveryPlan,
 };
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, path::Path};
 
 /// The cluster, as far as it is known without its hosts.
-#[derive(Clone)]
 pub(super) struct Target {
     pub(super) name: ClusterName,
     file: Option<ClusterSpec>,
-}
-
-/// The hosts and the backup of a new run.
-pub(super) struct Located {
-    pub(super) found: DiscoveredCluster,
-    /// The hosts with their own files, if a member's data may be chosen and the backups' differ.
-    pub(super) with_own_files: Option<DiscoveredCluster>,
-    pub(super) source: Option<BackupSource>,
 }
 
 impl Target {
@@ -57,27 +49,30 @@ impl Target {
         Ok(Self { name, file: None })
     }
 
-    /// Finds the backup and the hosts of a new run. `run` is `None` for a dry run.
+    pub(super) fn has_file(&self) -> bool {
+        self.file.is_some()
+    }
+
+    /// Finds the backup and the hosts of a new run. A compressed file is unpacked to `folder`.
     pub(super) fn locate(
-        self,
+        &self,
         context: &CommandContext,
-        cluster: &ClusterArgs,
         discover: &DiscoverArgs,
         backup: &mut BackupArgs,
-        run: Option<(&RunStore, &Interrupt)>,
+        folder: &Path,
+        interrupt: &Interrupt,
     ) -> Result<Located, Failure> {
-        if let Some(spec) = self.file {
+        if let Some(spec) = self.file.clone() {
             backup.rescue.resolve_member(&spec)?;
             let source = backup.find_backup_if_needed(&spec)?;
+            let request = backup.to_plan_request(&spec)?;
             let found = DiscoveredCluster { spec, ..DiscoveredCluster::default() };
-            return Ok(Located { found, with_own_files: None, source });
+            return Ok(Located { found, with_own_files: None, source, request });
         }
         let named = ClusterSpec { cluster: self.name.clone(), ..ClusterSpec::default() };
         let mut source = backup.find_backup_if_needed(&named)?;
-        let interrupt = run.map(|(_, interrupt)| interrupt);
         if let Some(source) = &mut source {
-            let folder = run.map_or_else(std::env::temp_dir, |(runs, _)| runs.folder().to_owned());
-            match backup.unpack_file(source, &folder, interrupt) {
+            match unless_interrupted(interrupt, source.unpack(folder)) {
                 Err(failure)
                     if backup.rescue.is_requested() && failure.exit != Exit::Interrupted =>
                 {
@@ -102,13 +97,13 @@ impl Target {
             from_member: backup.rescue.is_requested() || source.is_none(),
             has_password: context.connection.connect_options()?.credentials.is_some(),
         };
-        let found = block_on_unless(interrupt, async { Ok(request.discover().await) })?;
+        let found = block_on_unless(Some(interrupt), async { Ok(request.discover().await) })?;
         if let Err(DiscoveryError::Procedure(platform)) = &found {
             print_selected(context, *platform, discover, backup)?;
         }
         let has_file = request.file_members.is_some();
         let wants_most_data = backup.wants_most_data(&named);
-        let mut found = found.map_err(|error| match error {
+        let found = found.map_err(|error| match error {
             // This machine has no etcd whose data could take the place of a backup.
             DiscoveryError::Incomplete { .. } | DiscoveryError::Unreachable { .. }
                 if wants_most_data && request.point.is_none() && request.hosts.is_empty() =>
@@ -122,29 +117,23 @@ impl Target {
             request.from_member = true;
             // If the hosts' own settings are incomplete, only the backups' describe them.
             with_own_files =
-                block_on_unless(interrupt, async { Ok(request.discover().await) })?.ok();
-        }
-        for cluster in with_own_files.iter_mut().chain([&mut found]) {
-            backup.apply_no_backups(&mut cluster.setups);
+                block_on_unless(Some(interrupt), async { Ok(request.discover().await) })?.ok();
         }
         backup.rescue.resolve_member(&found.spec)?;
-        if let Some(source) = &mut source {
-            source.chosen.is_of_these_hosts = found.has_stored_backups();
-        }
-        cluster.discovered.get_or_init(|| found.clone());
-        Ok(Located { found, with_own_files, source })
+        let request = backup.to_plan_request(&found.spec)?;
+        Ok(Located { found, with_own_files, source, request })
     }
 
     /// The description with which an unfinished run resumes. Its hosts are halfway changed, so
     /// they are not discovered again.
     pub(super) fn resume(
-        self,
+        &self,
         plan: &RecoveryPlan,
         cluster: &ClusterArgs,
         discover: &DiscoverArgs,
     ) -> Result<ClusterSpec, Failure> {
-        if let Some(spec) = self.file {
-            return Ok(spec);
+        if let Some(spec) = &self.file {
+            return Ok(spec.clone());
         }
         discover.list_replacements()?;
         let Some(spec) = self.current_spec(plan, discover) else {

@@ -1,7 +1,7 @@
 //! Translates the backup flags of `recover plan` into those of `export`.
 
 use super::{BackupArgs, BackupLocation, BackupSource};
-use crate::{backups::place, loss::on_loss, report::Failure};
+use crate::{backups::place, context::block_on, loss::on_loss, report::Failure};
 use advice::OnLoss;
 use history::HistoryError;
 use hosts::{
@@ -39,15 +39,14 @@ impl BackupArgs {
                 Ok(None)
             }
             Err(failure) => Err(failure),
-            Ok(mut source) => {
-                if needs_members
-                    && let Err(failure) = self.unpack_file(&mut source, &std::env::temp_dir(), None)
-                {
-                    warning!("cannot read the member list: {}", failure.error);
+            Ok(mut source) => block_on(async {
+                if needs_members && let Err(error) = source.unpack(&std::env::temp_dir()).await {
+                    warning!("cannot read the member list: {error}");
                 }
-                source.count_keys(None)?;
-                source.check_losses().map(|()| Some(source))
-            }
+                source.count_keys().await;
+                source.check_losses()?;
+                Ok(Some(source))
+            }),
         }
     }
 

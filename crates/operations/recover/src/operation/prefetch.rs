@@ -1,16 +1,16 @@
 //! Downloads the backup while the hosts are surveyed. It goes to an unnamed temporary file, so a
 //! run that is refused leaves nothing behind.
 
-use crate::{backups::Show, context::block_on, report::Failure};
-use ::backup::Watcher;
-use history::ReplayPurpose;
+use super::block_on;
+use backup::Watcher;
+use history::{HistoryError, ReplayPurpose};
 use source::{LoadedPoint, RepositoryPoint};
 use std::sync::{Arc, OnceLock};
 use tokio::sync::oneshot;
 
 /// A download on its own thread, which ends when this is dropped.
 pub(super) struct Prefetch {
-    fetched: oneshot::Receiver<Result<LoadedPoint, Failure>>,
+    fetched: oneshot::Receiver<Result<LoadedPoint, HistoryError>>,
     /// Set by `finish`, because an earlier progress bar would disturb the survey's output.
     progress: Arc<OnceLock<Watcher>>,
     bytes: u64,
@@ -31,20 +31,24 @@ impl Prefetch {
             // If the run has ended early or restores a member's data, nobody needs the result.
             let fetched = block_on(async {
                 tokio::select! {
-                    fetched = fetching => Ok(Some(fetched?)),
-                    () = sender.closed() => Ok(None),
+                    fetched = fetching => Some(fetched),
+                    () = sender.closed() => None,
                 }
             });
-            if let Some(fetched) = fetched.transpose() {
+            if let Ok(Some(fetched)) = fetched {
                 let _ = sender.send(fetched);
             }
         });
         Self { fetched, progress, bytes }
     }
 
-    /// Waits for the rest of the download, and shows its progress.
-    pub(super) async fn finish(self) -> Result<LoadedPoint, Failure> {
-        self.progress.get_or_init(|| Show::reading(self.bytes).watcher());
-        self.fetched.await.expect("the download does not panic")
+    /// Waits for the rest of the download, and shows its progress. Returns `None` if its thread
+    /// could not start a runtime.
+    pub(super) async fn finish(
+        self,
+        watch: fn(u64) -> Watcher,
+    ) -> Option<Result<LoadedPoint, HistoryError>> {
+        self.progress.get_or_init(|| watch(self.bytes));
+        self.fetched.await.ok()
     }
 }
