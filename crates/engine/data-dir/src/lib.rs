@@ -14,6 +14,7 @@
 
 mod changes;
 mod clock;
+mod descent;
 mod error;
 mod files;
 mod glance;
@@ -38,8 +39,9 @@ pub use changes::{
     ChangePage, ChangeQuery, ListedChange, list_changes, list_changes_of_snapshot, read_new_changes,
 };
 pub use clock::{Clock, TimeBounds};
+pub use descent::lacks_sampled_write;
 pub use error::OfflineError;
-pub use etcd_apply::{Doubt, GUESSED_TTL_SECONDS, KeyVerdict, SalvageReport};
+pub use etcd_apply::{Doubt, GUESSED_TTL_SECONDS, KeyVerdict, SalvageReport, WriteSample};
 pub use glance::{Glance, glance};
 pub use isolated::{READER_NAME, ReaderError, run_reader};
 pub use key_search::{DeletionMark, KeySearch};

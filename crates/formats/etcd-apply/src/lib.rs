@@ -59,6 +59,7 @@ mod tests;
 mod txn;
 mod v2;
 mod witnesses;
+mod write_sample;
 
 pub use align::{align_with_log, has_last_write};
 pub use applied::{Applied, GUESSED_TTL_SECONDS};
@@ -75,3 +76,4 @@ pub use request::{is_key_write, list_put_keys, request_id};
 pub use salvage::{Doubt, KeyVerdict, MemberList, Salvage, SalvageReport, Salvaged, Unrelated};
 pub use v2::{V2_KEYS_ROOT, V2Write, is_v2_client_request};
 pub use witnesses::Witnesses;
+pub use write_sample::WriteSample;

@@ -27,7 +27,7 @@ const RECENT_REVISIONS: i64 = 50_000;
 
 /// So many records must be found in the log before all later ones are expected there. A single one may be matched by a
 /// request that repeated it, and failed.
-const MATCHES_MIN: usize = 8;
+pub(crate) const MATCHES_MIN: usize = 8;
 
 /// Looks for a write that `db` lacks, or has otherwise, though its log says that it was there.
 ///

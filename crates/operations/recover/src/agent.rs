@@ -74,6 +74,10 @@ pub struct AgentQuestion {
     /// then not queried.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub evidence_at: Option<Vec<Revision>>,
+    /// Asks whether the WAL lacks one of these writes, given the member's revision. The member is
+    /// then not queried.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stored_writes: Option<(Revision, data_dir::WriteSample)>,
     /// A question about other members. The host's own member is then not queried.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub peers: Option<PeerQuestion>,
@@ -170,6 +174,8 @@ pub struct AgentAnswer {
     pub error: Option<String>,
     /// The error with which etcd has exited, for [`AgentQuestion::exit`].
     pub exit: Option<String>,
+    /// The result for [`AgentQuestion::stored_writes`].
+    pub lacks_stored_write: Option<bool>,
     /// The size of its database.
     pub bytes: u64,
     /// The id of the member. It is 0 if the member did not answer.

@@ -102,6 +102,11 @@ impl DataEvidence {
         Some(self.hashes.iter().find(|own| place(own) == place(other))?.hash == other.hash)
     }
 
+    /// Whether a hash shows that it has every write of the `earlier` data.
+    pub(crate) fn continues(&self, earlier: &Self) -> bool {
+        earlier.hashes.iter().any(|hash| self.has_hash(hash) == Some(true))
+    }
+
     /// Compares two sources that have the same member IDs. Returns [`Relation::Reset`] if they have
     /// unrelated data, and [`Relation::RolledBack`] if they have only their start in common.
     pub(crate) fn find_conflict(&self, other: &Self) -> Option<Relation> {

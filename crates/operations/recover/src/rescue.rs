@@ -103,6 +103,7 @@ pub struct RescueSource {
 /// What a data directory holds, as far as a quick inspection can tell.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "kebab-case")]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts in a stored plan")]
 pub struct DataDirContents {
     /// The newest revision, including the write-ahead log if that could be applied.
     pub revision: Option<Revision>,
@@ -117,6 +118,9 @@ pub struct DataDirContents {
     /// What the database shows, if it was read to compare it with another source.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub evidence: Option<DataEvidence>,
+    /// Whether its WAL shows that it has never made some of the backup's writes.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub lacks_stored_write: bool,
     /// When the data were last written to, according to the times of the files.
     pub written: Option<Timestamp>,
     /// What the write-ahead log has beyond the database.

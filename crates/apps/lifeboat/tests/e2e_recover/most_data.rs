@@ -99,6 +99,39 @@ fn members_that_started_empty_and_passed_the_backup_are_not_chosen() {
 }
 
 #[test]
+fn reverted_disks_that_passed_the_backup_and_compacted_are_not_chosen() {
+    let scene = Scene::without_clients(EtcdOnHosts::builder(Etcd::V3_6));
+    let restart_after = |command: &str| {
+        scene.hosts.iter().for_each(|host| drop(host.ssh("systemctl stop etcd")));
+        for (index, host) in scene.hosts.iter().enumerate() {
+            let data = scene.cluster.data_dir(index);
+            host.ssh(&format!("cd {data} && {command} && systemctl start --no-block etcd"));
+        }
+        scene.cluster.wait_until_healthy();
+    };
+    let overwrite_and_compact = |count| {
+        (0..count).for_each(|number| scene.write_generation(&format!("{number} of {count}")));
+        let revision = scene.client().revision().to_string();
+        scene.client().etcdctl(["compaction", "--physical", &revision]);
+    };
+    overwrite_and_compact(1);
+    restart_after("cp -a member /srv/image");
+    scene.client().put("only in the backup", "value");
+    scene.back_up_to_repository();
+
+    overwrite_and_compact(2);
+    scene.lose_all_members();
+    let plan = Run::of(&mut scene.run_from_repository(&["--dry-run"])).ok();
+    assert!(plan.stdout.contains("'s data is later than the backups"), "{plan}");
+
+    restart_after("rm -r member && mv /srv/image member");
+    overwrite_and_compact(3);
+    scene.lose_all_members();
+    let asked = Run::of(&mut scene.run_from_repository(&[])).code_is(5);
+    asked.stderr_has(&["no source is known to have all writes", "--from-member m", "--at "]);
+}
+
+#[test]
 fn member_that_was_forced_does_not_replace_the_majority_unasked() {
     let scene = Scene::without_clients(EtcdOnHosts::builder(Etcd::V3_6));
     scene.back_up_to_repository();

@@ -32,6 +32,11 @@ impl AgentQuestion {
             let evidence = DataEvidence::read(&data_dir.join("member/snap/db"), revisions);
             return AgentAnswer { evidence, ..AgentAnswer::default() };
         }
+        if let (Some((revision, sample)), Some(data_dir)) = (&self.stored_writes, &self.data_dir) {
+            let member = data_dir::StoppedMember::new(data_dir, self.wal_dir.clone());
+            let lacks_stored_write = data_dir::lacks_sampled_write(&member, *revision, sample);
+            return AgentAnswer { lacks_stored_write, ..AgentAnswer::default() };
+        }
         let mut answer = self.ask_member().await;
         if let Some(data_dir) = self.running_data_dir.as_ref().or(self.data_dir.as_ref()) {
             let is_silent = answer.member_id == MemberId::default() && !answer.denied;

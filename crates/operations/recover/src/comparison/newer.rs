@@ -44,18 +44,9 @@ pub(crate) fn find_newer(
     }
     let omits_writes =
         |stored: &DataEvidence| stored.was_restored_before(data.held.committed_revision());
-    match (data.held.lineage().relation_to(&backup.lineage()), order) {
-        (LineageRelation::SameCluster, _) if has_forked(data, backup, order) => Newer::Unknown,
-        (LineageRelation::SameCluster, Ordering::Greater) => Newer::Member,
-        (LineageRelation::SameCluster, Ordering::Equal) if has_later_state(data, backup) => {
-            Newer::Member
-        }
-        (LineageRelation::SameCluster, Ordering::Equal) => Newer::Neither,
-        (LineageRelation::SameCluster, Ordering::Less) if has_run_reverted(plan, data, backup) => {
-            Newer::Unknown
-        }
-        (LineageRelation::SameCluster, Ordering::Less) => Newer::Backup,
-        (LineageRelation::Recovered, _) => match compare_across_recovery(plan, data, backup).0 {
+    match data.held.lineage().relation_to(&backup.lineage()) {
+        LineageRelation::SameCluster => compare_in_cluster(plan, data, backup, order),
+        LineageRelation::Recovered => match compare_across_recovery(plan, data, backup).0 {
             ServedLast::Member => Newer::Member,
             ServedLast::Backup if backup.evidence.as_ref().is_some_and(omits_writes) => {
                 Newer::Unknown
@@ -63,26 +54,41 @@ pub(crate) fn find_newer(
             ServedLast::Backup => Newer::Backup,
             ServedLast::Unknown => Newer::Unknown,
         },
-        (LineageRelation::OtherCluster | LineageRelation::Unknown, _) => Newer::Unknown,
+        LineageRelation::OtherCluster | LineageRelation::Unknown => Newer::Unknown,
     }
 }
 
-/// Whether each of two sources with the same IDs may have writes that the other lacks. `order`
-/// compares the member's revision with the backup's.
-fn has_forked(data: &SurvivingData, backup: &ChosenBackup, order: Ordering) -> bool {
+/// Compares two sources with the same IDs, each of which may still have writes that the other
+/// lacks. `order` compares the member's revision with the backup's.
+fn compare_in_cluster(
+    plan: &RecoveryPlan,
+    data: &SurvivingData,
+    backup: &ChosenBackup,
+    order: Ordering,
+) -> Newer {
     let evidence = data.held.evidence.as_ref().zip(backup.evidence.as_ref());
-    match evidence.and_then(|(held, stored)| held.find_conflict(stored)) {
+    let conflict = evidence.and_then(|(held, stored)| held.find_conflict(stored));
+    match (conflict, order) {
         // This member has started empty, so the backup has the cluster's data.
-        Some(Relation::Reset) if order.is_lt() => false,
-        Some(_) => true,
-        None if order.is_gt() => lacks_quorum_of(&data.held.members, &backup.members),
-        None => {
-            // Members that the backup lacks have joined later, unless an earlier backup has them.
-            let lists = backup.member_lists.as_ref();
-            lacks_quorum_of(&backup.members, &data.held.members)
-                && lists.is_some_and(|lists| lists.had_all(&data.held.members))
-        }
+        (Some(Relation::Reset), Ordering::Less) => Newer::Backup,
+        (Some(_), _) => Newer::Unknown,
+        _ if data.held.lacks_stored_write || has_split(data, backup, order) => Newer::Unknown,
+        (_, Ordering::Greater) => Newer::Member,
+        (_, Ordering::Equal) if has_later_state(data, backup) => Newer::Member,
+        (_, Ordering::Equal) => Newer::Neither,
+        _ if evidence.is_some() && has_run_reverted(plan, data, backup) => Newer::Unknown,
+        _ => Newer::Backup,
     }
+}
+
+/// Whether the source that seems later has lost a quorum of the other's members.
+fn has_split(data: &SurvivingData, backup: &ChosenBackup, order: Ordering) -> bool {
+    if order.is_gt() {
+        return lacks_quorum_of(&data.held.members, &backup.members);
+    }
+    // Members that the backup lacks have joined later, unless an earlier backup has them.
+    lacks_quorum_of(&backup.members, &data.held.members)
+        && backup.member_lists.as_ref().is_some_and(|lists| lists.had_all(&data.held.members))
 }
 
 /// A quorum has every committed write, so one that is behind the backup has gone back to older
@@ -94,10 +100,7 @@ fn has_run_reverted(plan: &RecoveryPlan, data: &SurvivingData, backup: &ChosenBa
             && other.held.greatest_revision() < backup.revision
             && other.held.revision > Some(Revision::FIRST)
     };
-    let evidence = data.held.evidence.as_ref().zip(backup.evidence.as_ref());
-    // A member that has started empty has none of the cluster's data.
-    evidence.is_some_and(|(held, stored)| held.find_conflict(stored).is_none())
-        && plan.survivors.iter().filter(is_behind).count() * 2 > data.held.members.len()
+    plan.survivors.iter().filter(is_behind).count() * 2 > data.held.members.len()
         && backup.taken.is_some_and(|taken| data.held.written > Some(taken))
 }
 

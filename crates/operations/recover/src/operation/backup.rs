@@ -141,9 +141,10 @@ impl BackupSource {
         }
     }
 
-    /// Stops the download of a backup that is not restored.
-    pub(super) fn cancel_prefetch(&mut self) {
+    /// Stops and deletes the download of a backup that is not restored.
+    pub(super) fn discard_download(&mut self) {
         self.prefetch = None;
+        self.fetched = None;
     }
 
     /// Fetches the backup to `folder`, checks it, and keeps it.

@@ -6,6 +6,7 @@ use crate::{
     RunError, RunStore, describe_repeats, plan_run,
 };
 use advice::{Explain, FailureKind, LossRefused};
+use data_dir::WriteSample;
 use futures::FutureExt;
 use history::HistoryError;
 use jiff::Timestamp;
@@ -80,14 +81,22 @@ pub(super) fn make_plan<E>(
         .map_err(|error| RecoveryError::Plan { error, backup: facts.backup.clone().map(Box::new) })
 }
 
+/// Whether the backup has the most data.
+fn restores_backup<E>(request: &PlanRequest, facts: &PlanFacts) -> Result<bool, RecoveryError<E>> {
+    let (plan, review) = make_plan(request, facts)?;
+    let is_undecided = |refusal: &Refusal| matches!(refusal, Refusal::Undecided(_));
+    Ok(plan.rescue.is_none() && !review.refusals.iter().any(is_undecided))
+}
+
 impl<F: RecoveryFrontend> Proposal<'_, F> {
     pub(super) fn plan(&self, located: Located) -> Outcome<Proposed, F> {
         let Located { found, with_own_files, mut source, request } = located;
-        let examined = match self.examine_for_member(&request, with_own_files, source.as_ref())? {
-            Some(examined) => examined,
-            None => self.examine(&request, found, source.as_ref())?,
+        // A member's data is later than the backups' files, and is found by its host's own settings.
+        let own = with_own_files.map(|own| self.examine(&request, own, source.as_mut(), None));
+        let Examined { fleet, facts } = match own.transpose()? {
+            Some(own) if !restores_backup(&request, &own.facts)? => own,
+            own => self.examine(&request, found, source.as_mut(), own.map(|own| own.facts))?,
         };
-        let Examined { fleet, facts } = examined;
         let (plan, review) = match (self.purpose, &mut source) {
             (Purpose::CureCheck, _) | (_, None) => make_plan(&request, &facts)?,
             (_, Some(source)) => self.describe(&request, facts, source)?,
@@ -95,30 +104,17 @@ impl<F: RecoveryFrontend> Proposal<'_, F> {
         Ok(Proposed { plan, review, fleet, source })
     }
 
-    /// A member's data is later than the backups' files, and is found by its host's own settings.
-    /// Returns `None` if the backup has the most data.
-    fn examine_for_member(
-        &self,
-        request: &PlanRequest,
-        found: Option<DiscoveredCluster>,
-        source: Option<&BackupSource>,
-    ) -> Outcome<Option<Examined>, F> {
-        let Some(found) = found else { return Ok(None) };
-        let examined = self.examine(request, found, source)?;
-        let (plan, review) = make_plan(request, &examined.facts)?;
-        let is_undecided = |refusal: &Refusal| matches!(refusal, Refusal::Undecided(_));
-        Ok((plan.rescue.is_some() || review.refusals.iter().any(is_undecided)).then_some(examined))
-    }
-
     fn examine(
         &self,
         request: &PlanRequest,
         found: DiscoveredCluster,
-        source: Option<&BackupSource>,
+        source: Option<&mut BackupSource>,
+        earlier: Option<PlanFacts>,
     ) -> Outcome<Examined, F> {
         let fleet = self.frontend.connect(&found.spec).map_err(RecoveryError::Frontend)?;
-        let mut facts = wait(self.frontend, self.gather(request, found, source, &fleet))?;
-        if let Some(several) = find_outage(source) {
+        let mut facts =
+            wait(self.frontend, self.gather(request, found, source.as_deref(), &fleet))?;
+        if let Some(several) = find_outage(source.as_deref()) {
             // Whoever replaces a healthy cluster on purpose may want either line.
             let is_served =
                 several.find_outage().is_some_and(|(_, later)| facts.sees_serving(later));
@@ -127,8 +123,12 @@ impl<F: RecoveryFrontend> Proposal<'_, F> {
                 return Err(RecoveryError::History(error));
             }
         }
-        if request.goal.leaves_choice() {
+        let is_compared = earlier.is_some_and(|earlier| facts.reuse_contents(&earlier));
+        if request.goal.leaves_choice() && !is_compared {
             self.compare_members(&mut facts, &fleet)?;
+            if let (Goal::MostData, Some(source)) = (&request.goal, source) {
+                self.compare_writes(&mut facts, source, &fleet)?;
+            }
         }
         Ok(Examined { fleet, facts })
     }
@@ -172,6 +172,30 @@ impl<F: RecoveryFrontend> Proposal<'_, F> {
         Ok(())
     }
 
+    /// Checks that the members which have passed the backup's revision have also made its writes.
+    fn compare_writes(
+        &self,
+        facts: &mut PlanFacts,
+        source: &mut BackupSource,
+        fleet: &Fleet,
+    ) -> Outcome<(), F> {
+        let members = facts.list_unconfirmed_members();
+        if members.is_empty() {
+            return Ok(());
+        }
+        let point = match wait(self.frontend, source.fetch(&self.folder())) {
+            // Such a backup is no alternative to the members.
+            Err(RecoveryError::Source(error))
+                if matches!(error.kind(), FailureKind::Damaged | FailureKind::KnownLoss) =>
+            {
+                return Ok(());
+            }
+            point => point?,
+        };
+        let sample = WriteSample::of(&point.snapshot.db()).expect("its records were checked");
+        wait(self.frontend, facts.compare_writes(&members, &sample, fleet))
+    }
+
     /// The directory for the data that a plan must read.
     fn folder(&self) -> PathBuf {
         match self.purpose {
@@ -190,9 +214,6 @@ impl<F: RecoveryFrontend> Proposal<'_, F> {
         let (plan, review) = make_plan(request, &facts)?;
         let is_run = matches!(self.purpose, Purpose::Run { .. });
         let restores_backup = plan.restores_data() && plan.rescue.is_none();
-        if !restores_backup {
-            source.cancel_prefetch();
-        }
         let is_shown = |refusal: &Refusal| !is_run && matches!(refusal, Refusal::InUse(_));
         let reads_backup = restores_backup && review.refusals.iter().all(is_shown);
         // A run replays the history only once.
@@ -202,6 +223,9 @@ impl<F: RecoveryFrontend> Proposal<'_, F> {
         // A key loss is also reported before a refusal, and if a member's data is restored.
         wait(self.frontend, source.count_keys().map(Ok::<_, RunError>))?;
         facts.backup = Some(source.chosen.clone());
+        if !restores_backup {
+            source.discard_download();
+        }
         let (mut plan, review) = make_plan(request, &facts)?;
         if let Some(point) = source.point.in_repository().filter(|_| restores_backup) {
             let losses = point.list_losses().into_iter();

@@ -1,7 +1,8 @@
 //! Reads the members' databases where their revisions alone would decide what is discarded.
 
 use super::PlanFacts;
-use crate::{AgentQuestion, Fleet, RunError, choice::lacks_quorum_of};
+use crate::{AgentQuestion, Fleet, RunError, SurvivingData, choice::lacks_quorum_of};
+use data_dir::WriteSample;
 use hosts::spec::ResolvedHost;
 use source::LineageRelation;
 use std::collections::BTreeSet;
@@ -13,8 +14,7 @@ const LIVE_HASH_BYTES_MAX: u64 = 64 << 20;
 impl PlanFacts {
     /// Adds the evidence to the data of each member, if it has another source to be compared with.
     pub async fn compare_contents(&mut self, fleet: &Fleet) -> Result<(), RunError> {
-        let (survey, _) = self.survey.clone().with_backup(&self.cluster.spec, self.backup.as_ref());
-        let mut members = survey.surviving_data;
+        let mut members = self.compare_survey().surviving_data;
         members.retain(|data| data.held.revision > Some(Revision::FIRST));
         let stored = self.backup.iter().filter_map(|backup| backup.evidence.as_ref());
         let revisions = members.iter().filter_map(|data| data.held.revision);
@@ -28,14 +28,69 @@ impl PlanFacts {
             has_data.then(|| ask_for_evidence(host, revisions.clone()))
         };
         for (label, answer) in fleet.ask_members(&self.agent, question).await? {
-            let known = self.survey.answers.iter_mut().find(|(known, _)| *known == label);
-            if let Some(held) = known.and_then(|(_, known)| known.held.as_mut()) {
+            if let Some(held) = self.find_contents(&label) {
                 // Its revision is then known from the WAL alone, and a rebuild must show the rest.
                 held.damaged |= answer.evidence.is_none();
                 held.evidence = answer.evidence;
             }
         }
         Ok(())
+    }
+
+    /// The members that seem to continue the backup, although no hash shows that.
+    pub(crate) fn list_unconfirmed_members(&self) -> Vec<SurvivingData> {
+        let Some(backup) = &self.backup else { return Vec::new() };
+        // A manifest has no hash for the history after it.
+        let stored = backup.evidence.as_ref().filter(|own| Some(own.revision) == backup.revision);
+        let mut members = self.compare_survey().surviving_data;
+        members.retain(|SurvivingData { held, .. }| {
+            let evidence = held.evidence.as_ref().zip(stored);
+            held.greatest_revision() > backup.revision
+                && held.lineage().relation_to(&backup.lineage()) == LineageRelation::SameCluster
+                && !evidence.is_some_and(|(own, stored)| own.continues(stored))
+        });
+        members
+    }
+
+    /// Searches the WALs of these `members` for the backup's writes.
+    pub(crate) async fn compare_writes(
+        &mut self,
+        members: &[SurvivingData],
+        sample: &WriteSample,
+        fleet: &Fleet,
+    ) -> Result<(), RunError> {
+        let question = |host: &ResolvedHost| {
+            let data = members.iter().find(|data| data.label == host.label)?;
+            Some(AgentQuestion {
+                stored_writes: Some((data.held.revision?, sample.clone())),
+                data_dir: Some(host.data_dir.clone()),
+                wal_dir: host.wal_dir.clone(),
+                ..AgentQuestion::default()
+            })
+        };
+        for (label, answer) in fleet.ask_members(&self.agent, question).await? {
+            if let Some(held) = self.find_contents(&label) {
+                held.lacks_stored_write = answer.lacks_stored_write == Some(true);
+            }
+        }
+        Ok(())
+    }
+
+    /// Takes the members' contents from an `earlier` examination, if that has read the same files.
+    pub(crate) fn reuse_contents(&mut self, earlier: &Self) -> bool {
+        let list_places = |facts: &Self| {
+            let hosts = facts.cluster.spec.resolve_hosts().into_iter();
+            Vec::from_iter(hosts.map(|host| (host.label, host.data_dir, host.wal_dir)))
+        };
+        if list_places(self) != list_places(earlier) {
+            return false;
+        }
+        for (label, answer) in &earlier.survey.answers {
+            if let Some((held, known)) = self.find_contents(label).zip(answer.held.as_ref()) {
+                held.clone_from(known);
+            }
+        }
+        true
     }
 
     /// Whether the intact data of the stopped `member` may have writes that the serving cluster

@@ -2,8 +2,9 @@
 
 use super::{PlanRequest, Review, host_repositories::read_host_repositories, replacement};
 use crate::{
-    AgentProgram, ChosenBackup, ClusterSurvey, DiscoveredCluster, DistantSource, Fleet, HostSetup,
-    LeftOut, MemberReplacement, PeerHints, RecoveryRun, RunError, RunHolder, RunStore,
+    AgentProgram, ChosenBackup, ClusterSurvey, DataDirContents, DiscoveredCluster, DistantSource,
+    Fleet, HostSetup, LeftOut, MemberReplacement, PeerHints, RecoveryRun, RunError, RunHolder,
+    RunStore,
     kubernetes::{HostKubeconfigs, find_kubeconfigs},
     left_out::PeerSearch,
 };
@@ -73,6 +74,16 @@ impl PlanFacts {
     /// Whether hosts have data of a cluster that may be down. Only a query shows its revision.
     pub fn has_surviving_data(&self) -> bool {
         !self.survey.clone().with_backup(&self.cluster.spec, None).0.surviving_data.is_empty()
+    }
+
+    /// The survey, once it has been compared with the backup.
+    pub(super) fn compare_survey(&self) -> ClusterSurvey {
+        self.survey.clone().with_backup(&self.cluster.spec, self.backup.as_ref()).0
+    }
+
+    /// What the host with this label has reported about its data.
+    pub(super) fn find_contents(&mut self, label: &str) -> Option<&mut DataDirContents> {
+        self.survey.answers.iter_mut().find(|(own, _)| own == label)?.1.held.as_mut()
     }
 
     /// The places with data that a run cannot read by itself, each with its revision.

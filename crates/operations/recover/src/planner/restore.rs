@@ -78,7 +78,7 @@ impl PlanFacts {
     /// such a member still has.
     pub fn list_rebuilds(&self) -> Vec<RecoveryPlan> {
         let spec = &self.cluster.spec;
-        let (survey, _) = self.survey.clone().with_backup(spec, self.backup.as_ref());
+        let survey = self.compare_survey();
         let damaged = survey.surviving_data.iter().filter(|data| data.held.damaged);
         let sources = damaged.filter_map(|data| {
             let (wanted, how) = (WantedMember::Named(data.label.clone()), RescueSource::default());
@@ -119,9 +119,8 @@ impl PlanFacts {
             }
             Err(error) => return Err(error),
         }
-        let answers = self.survey.answers.iter_mut();
-        for (_, answer) in answers.filter(|(label, _)| *label == data.label) {
-            answer.held = Some(data.held.clone());
+        if let Some(held) = self.find_contents(&data.label) {
+            *held = data.held;
         }
         Ok(())
     }
