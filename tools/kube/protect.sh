@@ -53,9 +53,10 @@ lose_host() {
     "$NODE"/kubelet/{pki,config.yaml,instance-config.yaml,kubeadm-flags.env}
 }
 
-# recover [ARGUMENTS]: runs the sheet, whose output is then in $work/recovered.
+# recover [ARGUMENTS]: runs the sheet, whose output is then in $work/recovered. It may exit with $code.
 recover() {
-  with_key second sh -c "cd '$work/recovery' && sh ../sheet $*" </dev/null 2>&1 | tee "$work/recovered" ||
+  { with_key second sh -c "cd '$work/recovery' && sh ../sheet $*" </dev/null 2>&1 || [ $? = "${code:-0}" ]; } |
+    tee "$work/recovered" ||
     { note_cause 'the sheet failed' "$(cat "$work/recovered")"; exit 1; }
   has '^Protected: ' <"$work/recovered" || fail 'the backups were not resumed'
 }
@@ -103,7 +104,7 @@ inside kubeadm init phase certs ca --config /etc/kubeadm.yaml >"$work/certs.log"
 inside kubeadm init phase certs sa >>"$work/certs.log" 2>&1
 
 started=$SECONDS
-recover
+recover --original-is-lost
 until_true 120 'the API server responds' kubectl get configmap latest --request-timeout=2s
 say "recovered with the sheet in $((SECONDS - started)) s"
 [ "$(own_keys)" = "$keys" ] || fail 'the cluster has another CA, service account key or kubelet key'
@@ -135,9 +136,10 @@ move_node node2 10.200.0.3
 power_on
 
 started=$SECONDS
-recover --replaces node1 --suspend-jobs
+code=6 recover --replaces node1 --original-is-lost
 say "recovered at a new address in $((SECONDS - started)) s"
-for line in 'CronJobs that are due: protect/billing' 'since the recovery: node2$' 'kubectl delete node node1$'; do
+for line in 'CronJobs that are due: protect/billing' '^warning: .* stay suspended' \
+  'since the recovery: node2$' 'kubectl delete node node1$'; do
   has "$line" <"$work/recovered" || fail "the sheet did not print: $line"
 done
 sed -i 's|//10.200.0.2:|//10.200.0.3:|' "$KUBECONFIG"

@@ -23,7 +23,7 @@ mod report;
 pub use kubeconfig::{ApiAccess, KubeconfigQuestion};
 pub(crate) use kubeconfig::{HostKubeconfigs, find_kubeconfigs};
 pub use on_host::ApiServer;
-pub use repeats::describe_repeats;
+pub(crate) use repeats::{Repeats, find_repeats};
 
 const API_SERVER: &str = "kube-apiserver";
 pub(crate) const CONTROLLER_MANAGER: &str = "kube-controller-manager";

@@ -35,11 +35,15 @@ pub struct MemberList {
 
 /// The state of a left-out member, as a recovered host sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(clippy::struct_excessive_bools, reason = "independent observations")]
 pub(crate) struct Probe {
     /// Whether its peer URL is another address of a recovered member.
     is_included: bool,
     /// Whether its peer port accepts connections.
     is_open: bool,
+    /// Whether its host refuses them, so that it is up, and its disk can be read.
+    #[serde(default)]
+    is_refused: bool,
     /// Whether it served a linearizable read.
     has_quorum: bool,
     /// The members that it lists. Empty if it cannot be queried.
@@ -61,6 +65,8 @@ pub struct LeftOut {
     /// moved.
     old_hosts: BTreeMap<String, String>,
     lists: Vec<MemberList>,
+    /// The peer addresses in the latest lists. The others may be of members that were removed.
+    current: BTreeSet<String>,
     /// By peer address.
     probes: BTreeMap<String, Probe>,
     /// The distribution that runs etcd on the hosts.
@@ -86,9 +92,34 @@ impl LeftOut {
     /// Returns the most serious risk with its left-out members, or `None` if none is left out.
     /// A member on an `unrelated` host counts only if a running cluster confirms it.
     pub fn judge(&self, unrelated: &[String]) -> Option<(SplitRisk, MemberList)> {
+        self.list_risks(unrelated).into_iter().rev().max_by_key(|(risk, _)| *risk)
+    }
+
+    /// The hosts that the user must declare lost: their members do not respond, and could form a
+    /// quorum of the recovered cluster. One that was removed counts only if its host is still up.
+    pub(crate) fn list_silent_hosts(&self, unrelated: &[String]) -> BTreeSet<String> {
+        let live = self.probes.values().map(|probe| &probe.members);
+        let all = self.lists.iter().map(|list| &list.members).chain(live.clone());
+        let own = all.filter(|members| self.is_own(members, unrelated)).flatten();
+        let own = BTreeSet::from_iter(own.flat_map(addresses));
+        let listed_live = BTreeSet::from_iter(live.flatten().flat_map(addresses));
+        let must_be_named = |member: &Member| {
+            let is_in = |set: &BTreeSet<_>| addresses(member).any(|address| set.contains(&address));
+            let is_up = self.probe(member).is_some_and(|probe| probe.is_refused);
+            is_in(&own)
+                && !self.is_open(member)
+                && (is_up || is_in(&self.current) || is_in(&listed_live))
+        };
+        let risks = self.list_risks(unrelated).into_iter();
+        let unreached = risks.filter(|(risk, _)| *risk == SplitRisk::Unreached);
+        let members = unreached.flat_map(|(_, list)| list.members).filter(must_be_named);
+        members.filter_map(|member| host_of_url(&member.peer_urls[0])).collect()
+    }
+
+    fn list_risks(&self, unrelated: &[String]) -> Vec<(SplitRisk, MemberList)> {
         let live = self.probes.values().filter_map(|probe| self.judge_live(probe, unrelated));
         let recorded = self.lists.iter().filter_map(|list| self.judge_recorded(list, unrelated));
-        live.chain(recorded).rev().max_by_key(|(risk, _)| *risk)
+        live.chain(recorded).collect()
     }
 
     /// The hosts of the recovered cluster's members that can rejoin it afterwards.

@@ -68,19 +68,19 @@ pub use journal::{
 };
 pub use kubernetes::{
     ApiAccess, ApiServer, KubeconfigQuestion, KubernetesPlan, KubernetesQuestion, KubernetesReport,
-    LaterObjects, describe_repeats,
+    LaterObjects,
 };
 pub use left_out::{LeftOut, MemberList, SplitRisk, StoredMembers};
 pub use operation::{
     BackupReader, BackupSource, FinishedRun, Frontend, Located, OperationEvent, OtherOptions,
-    Proposed, Recovery, RecoveryError, RecoveryFrontend, RecoveryOptions, Replacement,
+    Proposed, Question, Recovery, RecoveryError, RecoveryFrontend, RecoveryOptions, Replacement,
     ReplacementFrontend, ReplacementOptions, Start,
 };
 pub use plan::{
     AgentProgram, ChosenBackup, HeldHosts, KeyBaseline, PreflightFindings, PullSettings,
     RecoveryPlan, RevisionBump,
 };
-pub use planner::{Goal, PlanError, PlanFacts, PlanRequest, Refusal, Review, plan_run};
+pub use planner::{Goal, Original, PlanError, PlanFacts, PlanRequest, Refusal, Review, plan_run};
 pub use point::is_snapshot_file;
 pub use replace::{LEARNER_ON_DISK, MemberReplacement, PeerHints, ReplaceError};
 pub use request::{PointMatch, RecoveryRequest, RequestedPoint};

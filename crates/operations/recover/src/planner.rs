@@ -2,9 +2,9 @@
 //! a run, a replacement and every dry run decide alike.
 
 use crate::{
-    Alternatives, ClusterInUse, DistantSource, HeldHosts, HostAmbiguity, LeftOut, MemberDataError,
-    PullSettings, RecoveryPlan, RecoveryRequest, ReplaceError, RescueSource, SplitRisk,
-    agent::AgentAnswer, choice::find_later_source, guard::refuse_cluster_in_use,
+    Alternatives, ClusterInUse, DistantSource, HeldHosts, HostAmbiguity, HostSetup, LeftOut,
+    MemberDataError, PullSettings, RecoveryPlan, RecoveryRequest, ReplaceError, RescueSource,
+    SplitRisk, agent::AgentAnswer, choice::find_later_source, guard::refuse_cluster_in_use,
     replace::warn_too_many_learners, set_aside::find_later_set_aside, text::merge_hosts,
 };
 use advice::{KnownLoss, LossRefused, OnLoss, advise};
@@ -41,6 +41,15 @@ pub enum Goal {
     Replacement(String),
 }
 
+/// What has become of the cluster whose backups are restored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Original {
+    /// The recovered cluster takes its place, and continues its backups.
+    Lost,
+    /// The recovery is a rehearsal.
+    InService,
+}
+
 /// What the user has asked for.
 #[derive(Clone, Debug, Default)]
 pub struct PlanRequest {
@@ -50,14 +59,18 @@ pub struct PlanRequest {
     pub allows_healthy: bool,
     /// Former members' hosts that another cluster now uses.
     pub unrelated_hosts: Vec<String>,
+    /// The hosts of left-out members that are lost, or stay stopped.
+    pub lost_hosts: Vec<String>,
+    /// What has become of the original cluster, if the user has said so.
+    pub original: Option<Original>,
     /// How far the revision is bumped above the latest known one.
     pub margin: u64,
     /// How the hosts fetch the backup, if they do.
     pub pull: Option<PullSettings>,
     /// The point and the repository as they were specified.
     pub source: Option<RecoveryRequest>,
-    /// Whether the CronJobs and Jobs that would repeat are suspended.
-    pub suspends_jobs: bool,
+    /// Whether the CronJobs and Jobs that would repeat are suspended, if the user has decided.
+    pub suspends_jobs: Option<bool>,
     /// Whether the run may leave later writes on the hosts unused.
     pub on_loss: OnLoss,
 }
@@ -94,6 +107,13 @@ pub enum Refusal {
         /// The distribution that runs etcd.
         platform: Option<Platform>,
     },
+    /// The members that the plan leaves out do not respond, and the user has not declared them lost.
+    #[error(
+        "the recovery leaves out the members on {}, which do not respond; they may have later data, \
+         and could form a second cluster",
+        .0.join(", ")
+    )]
+    SilentHosts(Vec<String>),
     /// The hosts were taken from a snapshot, but they know of further members.
     #[error(transparent)]
     AmbiguousHosts(HostAmbiguity),
@@ -179,7 +199,7 @@ pub fn plan_run(
     // The hosts cannot download a member's data.
     plan.pull = request.pull.clone().filter(|_| plan.rescue.is_none());
     plan.files_only = matches!(request.goal, Goal::Files);
-    plan.kubernetes.suspends_jobs = request.suspends_jobs;
+    plan.kubernetes.suspends_jobs = request.suspends_jobs == Some(true);
     plan.kubernetes.access = facts
         .kubeconfigs
         .iter()
@@ -187,7 +207,8 @@ pub fn plan_run(
     if plan.restores_data() {
         review.check_in_use(&plan, request, &survey.answers);
         review.check_unused_data(&plan, &survey.answers);
-        review.check_left_out(&plan, request, &facts.left_out, !survey.answers.is_empty());
+        let is_probed = !survey.answers.is_empty();
+        review.check_left_out(&plan, &request.unrelated_hosts, &facts.left_out, is_probed);
         review.check_distant_sources(&plan, facts);
         review.losses.extend(plan.find_member_loss());
         review.losses.extend(find_later_set_aside(&plan, &survey.answers));
@@ -199,6 +220,12 @@ pub fn plan_run(
             let why = if is_host_assumed { "may have later data" } else { "the snapshot lacks" };
             let ambiguity = HostAmbiguity::of_further_hosts(&hosts, &plan.absent_hosts, why);
             review.refusals.push(Refusal::AmbiguousHosts(ambiguity));
+        }
+        if is_probed {
+            review.check_silent_hosts(&plan, request, &facts.left_out);
+        }
+        if request.original.is_none() {
+            plan.require_lost_original();
         }
     }
     if plan.replace.is_some() {
@@ -274,11 +301,11 @@ impl Review {
     fn check_left_out(
         &mut self,
         plan: &RecoveryPlan,
-        request: &PlanRequest,
+        unrelated_hosts: &[String],
         found: &LeftOut,
         is_probed: bool,
     ) {
-        let Some((risk, list)) = found.judge(&request.unrelated_hosts) else { return };
+        let Some((risk, list)) = found.judge(unrelated_hosts) else { return };
         let mut urls = Vec::from_iter(list.members.iter().map(|it| it.peer_urls[0].as_str()));
         urls.sort_unstable();
         let state = match risk {
@@ -308,6 +335,21 @@ impl Review {
                 is_confirmed: risk == SplitRisk::Serving,
                 platform: found.platform.or(plan.platform()),
             }),
+        }
+    }
+
+    fn check_silent_hosts(&mut self, plan: &RecoveryPlan, request: &PlanRequest, found: &LeftOut) {
+        // The original's members cannot mistake a spare at another address for one of them.
+        let is_elsewhere = plan
+            .hosts()
+            .iter()
+            .all(|host| plan.setup_of(host).is_some_and(HostSetup::is_replacement));
+        if is_elsewhere && request.original == Some(Original::InService) {
+            return;
+        }
+        let silent = found.list_silent_hosts(&request.unrelated_hosts);
+        if silent.iter().any(|host| !request.lost_hosts.contains(host)) {
+            self.refusals.push(Refusal::SilentHosts(Vec::from_iter(silent)));
         }
     }
 
@@ -354,7 +396,12 @@ impl Review {
             }));
         }
         if !held.is_empty() || !problems.is_empty() {
-            self.refusals.push(Refusal::Hosts { held, problems });
+            // Without its disk, an etcd that seems healthy serves other data.
+            let lacks_disk = plan.hosts().iter().any(|host| {
+                plan.gets_new_data(host) && !plan.host_facts(host).list_missing_disks().is_empty()
+            });
+            let position = if lacks_disk { 0 } else { self.refusals.len() };
+            self.refusals.insert(position, Refusal::Hosts { held, problems });
         }
     }
 }

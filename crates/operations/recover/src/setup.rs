@@ -115,6 +115,10 @@ pub(crate) struct BackupService {
     pub(crate) withheld: Option<String>,
     /// Whether the user has asked for that.
     pub(crate) is_rehearsal: bool,
+    /// Whether the repository is on one of the host's own disks, so that no other host writes to it.
+    pub(crate) has_own_repository: bool,
+    /// Whether the user has yet to say that the original cluster is lost.
+    pub(crate) is_unconfirmed: bool,
 }
 
 impl HostSetup {
@@ -322,6 +326,10 @@ impl BackupService {
         let key = if self.needs_key { " and private key" } else { "" };
         match &self.withheld {
             Some(reason) => Some(format!("it will take no backups, because {reason}")),
+            None if self.is_unconfirmed => Some(format!(
+                "set up again, with this command's store credentials{key}, but only if you confirm \
+                 that the original cluster is lost (--original-is-lost); to rehearse, pass --no-backups"
+            )),
             None => (self.needs_init)
                 .then(|| format!("set up again, with this command's store credentials{key}")),
         }

@@ -21,7 +21,7 @@ const USAGE: &str = "\
 #      sh recovery-sheet.txt
 # A new host needs the packages of the lost one. With another name or address, add --replaces MEMBER.
 # --dry-run shows the plan, and --at 'time:2 hours ago' restores an earlier time.
-# To rehearse on spare hosts that cannot reach the cluster, add --no-backups.
+# On new hosts, add --original-is-lost. To rehearse on spares that cannot reach the cluster, add --no-backups.
 # If it is interrupted, run it again. `lifeboat recover rollback` undoes it.";
 
 const PROCEDURE_USAGE: &str = "\

@@ -48,7 +48,10 @@ impl Selection {
         let write = |value: &String| match value.trim_start_matches(['$', '\'']) {
             _ if value.is_empty() => format!(" --{name}"),
             // A Boolean is an optional value, and a dash would start another flag.
-            word if word.starts_with('-') || name.starts_with("insecure-") => {
+            word if word.starts_with('-')
+                || name.starts_with("insecure-")
+                || name == "suspend-jobs" =>
+            {
                 format!(" --{name}={value}")
             }
             _ => format!(" --{name} {value}"),

@@ -25,9 +25,9 @@ use data_dir::BackupSupply;
 use history::RestorePoint;
 use hosts::{discover::KnownMembers, spec::ClusterSpec};
 use recover::{
-    BackupLocation, BackupReader, BackupSource, ChosenBackup, Goal, PlanError, PlanRequest,
-    PullSettings, RecoveryOptions, RecoveryPlan, RescueSource, is_snapshot_file, select_cluster,
-    select_point,
+    BackupLocation, BackupReader, BackupSource, ChosenBackup, Goal, Original, PlanError,
+    PlanRequest, PullSettings, RecoveryOptions, RecoveryPlan, RescueSource, is_snapshot_file,
+    select_cluster, select_point,
 };
 use repository::{ClusterName, Repository, RepositoryError};
 use snapshot::{DigestRule, Snapshot, SnapshotError};
@@ -104,6 +104,14 @@ pub(super) struct BackupArgs {
     #[arg(long)]
     no_backups: bool,
 
+    /// Start backups on new hosts, because they replace the original cluster [default: ask]
+    #[arg(long, conflicts_with = "no_backups")]
+    original_is_lost: bool,
+
+    /// Hosts of left-out members that are lost, or whose etcd stays stopped
+    #[arg(long, value_name = "HOST,…", value_delimiter = ',')]
+    lost_hosts: Vec<String>,
+
     /// Former members' addresses that another cluster now uses
     #[arg(long, value_name = "HOST,…", value_delimiter = ',')]
     unrelated_hosts: Vec<String>,
@@ -177,7 +185,12 @@ impl BackupArgs {
             cluster: cluster.to_owned(),
             has_point: self.has_point(),
             has_member: self.rescue.is_requested(),
-            is_rehearsal: self.no_backups,
+            original: match (self.original_is_lost, self.no_backups) {
+                (true, _) => Some(Original::Lost),
+                (_, true) => Some(Original::InService),
+                _ => None,
+            },
+            lost_hosts: self.lost_hosts.clone(),
             unrelated_hosts: self.unrelated_hosts.clone(),
             ..RecoveryOptions::default()
         }

@@ -38,6 +38,21 @@ pub(super) fn confirm_by_name(
     }
 }
 
+/// Asks a question that has no default.
+pub(super) fn ask_yes_or_no(question: &str, interrupt: &Interrupt) -> Result<bool, Failure> {
+    crate::stderr::clear_live_table();
+    stderr_text!("\n{question} [yes/no] ");
+    match read_typed_line(Some(interrupt))?.trim().to_lowercase().as_str() {
+        "y" | "yes" => Ok(true),
+        "n" | "no" => Ok(false),
+        _ => Err(Failure::new(
+            Exit::Refused,
+            "the answer is neither yes nor no",
+            "run the same command again; nothing was stopped",
+        )),
+    }
+}
+
 /// Runs the future until it ends or a signal comes.
 pub(super) fn unless_interrupted<T>(
     interrupt: &Interrupt,

@@ -48,6 +48,12 @@ pub(super) fn judge_plan(plan: &RecoveryPlan, review: &Review, rebuilt: Option<O
         Refusal::LaterData { place, revision, .. } => {
             (format!("{refusal}; {}", suggest_later_data(place)), Some(*revision))
         }
+        Refusal::SilentHosts(hosts) => {
+            let hosts = hosts::quote(&hosts.join(","));
+            let step =
+                format!("add them to --discover, or if they are lost, pass --lost-hosts {hosts}");
+            (format!("{refusal}; {step}"), outcome.revision)
+        }
         refusal => return DryRun::Refused(refusal.to_string()),
     };
     DryRun::Blocked { obstacle, revision }

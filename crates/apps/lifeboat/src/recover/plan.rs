@@ -154,7 +154,10 @@ pub(super) fn write_run_command(
         repeat_flags::<BackupArgs>(|flag| !omitted.contains(&flag)),
         repeat_flags::<ProgramArgs>(|_| true),
         repeat_flags::<PatienceArgs>(|_| true),
-        if plan.kubernetes.suspends_jobs { " --suspend-jobs" } else { "" }.to_owned(),
+        match plan.kubernetes.suspends_jobs {
+            true => " --suspend-jobs".to_owned(),
+            false => repeat_flags::<RunArgs>(|flag| flag == "suspend-jobs"),
+        },
     ];
     let run = advice::Verb::Recover.alone().and_quoted(flags.concat().trim_start());
     // These flags have the repository as it was given, which may be with --backup.

@@ -4,11 +4,13 @@ use super::{
     args::ClusterArgs,
     next_commands::{NextCommands, write_replace_command},
     plan::write_run_command,
-    target::suggest_hosts,
+    run::RunArgs,
+    target::{repeat_run, suggest_hosts},
 };
 use crate::{
     output,
     report::{Exit, Failure},
+    selection::repeat_flags,
     stderr::clear_live_table,
 };
 use hosts::{platform::replace_advice, quote, service::STOP_ETCD_POD, spec::Service};
@@ -17,6 +19,7 @@ use recover::{
     ClusterInUse, DistantSource, HostSetup, RecoveryPlan, Refusal, Review, render_brief,
     render_runbook, render_shell_script, render_summary,
 };
+use std::collections::BTreeSet;
 
 /// The hint for a member that denies access.
 pub(super) const LOGIN: &str = "pass --user NAME for an etcd user with the root role, or set \
@@ -84,6 +87,24 @@ impl ClusterArgs {
         render_brief(plan, refusal, &rollback, Timestamp::now())
     }
 
+    fn suggest_for_silent_hosts(&self, plan: &RecoveryPlan, silent: &[String]) -> String {
+        let include = if self.spec.is_some() || plan.setups.values().any(HostSetup::is_replacement)
+        {
+            "add them to --discover or the cluster file".to_owned()
+        } else {
+            let all = plan.spec.hosts.iter().map(|host| &host.host).chain(silent).cloned();
+            let all = Vec::from_iter(all.collect::<BTreeSet<_>>()).join(",");
+            format!("`{} --discover {}`", repeat_run(), quote(&all))
+        };
+        format!(
+            "if SSH reaches them, compare and recover them too: {include}\nhelp: if they are lost, or \
+             etcd stays stopped there until you replace them: `{}{} --lost-hosts {}`",
+            write_run_command(self, plan, &["lost-hosts"]),
+            repeat_flags::<RunArgs>(|flag| ["allow-healthy", "dry-run"].contains(&flag)),
+            quote(&silent.join(",")),
+        )
+    }
+
     fn explain_refusal(&self, plan: &RecoveryPlan, refusal: &Refusal) -> Failure {
         let (next, mut message) = (NextCommands::for_cluster(self), refusal.to_string());
         let help = match refusal {
@@ -122,6 +143,7 @@ impl ClusterArgs {
                 }
                 help
             }
+            Refusal::SilentHosts(silent) => self.suggest_for_silent_hosts(plan, silent),
             Refusal::AmbiguousHosts(ambiguity) => suggest_hosts(ambiguity),
             Refusal::Undecided(alternatives) => {
                 let command = write_run_command(self, plan, &["at", "from-member"]);

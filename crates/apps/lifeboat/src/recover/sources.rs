@@ -2,6 +2,7 @@
 
 use super::{
     backup::BackupArgs,
+    confirm::ask_yes_or_no,
     discover::DiscoverArgs,
     frontend::{CommandLine, Confirmation},
     last_drill::KnownDrills,
@@ -18,10 +19,14 @@ use hosts::spec::ClusterSpec;
 use inspect::{Undone, UndoneSearch};
 use jiff::Timestamp;
 use recover::{
-    BackupReader, BackupSource, Frontend, HostSecrets, LaterObjects, Located, RecoveryFrontend,
-    RecoveryPlan, Refusal, Review,
+    BackupReader, BackupSource, Frontend, HostSecrets, LaterObjects, Located, Question,
+    RecoveryFrontend, RecoveryPlan, Refusal, Review,
 };
-use std::{path::Path, sync::Arc};
+use std::{
+    io::{self, IsTerminal},
+    path::Path,
+    sync::Arc,
+};
 
 /// The flags that select the hosts and the data of a recovery.
 pub(super) struct Sources<'a> {
@@ -79,6 +84,19 @@ impl RecoveryFrontend for CommandLine<'_, Sources<'_>> {
             Failure { help, ..failure }
         })?;
         self.confirm(plan, review)
+    }
+
+    fn ask(&self, question: Question) -> Result<Option<bool>, Failure> {
+        if self.confirmation == Confirmation::Given || !io::stdin().is_terminal() {
+            return Ok(None);
+        }
+        let text = match question {
+            Question::IsOriginalLost => {
+                "Is the original cluster lost? Answer no for a rehearsal, which starts no backups."
+            }
+            Question::SuspendsJobs => "Suspend the CronJobs and Jobs that would repeat?",
+        };
+        ask_yes_or_no(text, &self.interrupt).map(Some)
     }
 
     fn find_backup(&self, spec: &ClusterSpec) -> Result<Option<BackupSource>, Failure> {

@@ -185,10 +185,10 @@ impl Target {
 
     fn explain(&self, error: DiscoveryError, has_file: bool) -> Failure {
         let more = match &error {
-            DiscoveryError::Unreachable { causes, reachable, members } => {
+            DiscoveryError::Unreachable { silent, reachable, members, .. } => {
                 let mut more = "; --ssh-user USER selects the user".to_owned();
-                if causes.len() + reachable.len() > 1 {
-                    more += &suggest_without_ssh(reachable, has_file);
+                if silent.len() + reachable.len() > 1 {
+                    more += &suggest_without_ssh(reachable, silent, has_file);
                 }
                 more + &match reachable.is_empty() {
                     // A snapshot file lacks the lost host's files.
@@ -233,7 +233,7 @@ fn list_hosts(spec: &ClusterSpec) -> BTreeSet<String> {
 }
 
 /// Repeats this `recover run`, without the flags that select hosts.
-fn repeat_run() -> String {
+pub(super) fn repeat_run() -> String {
     let flags = [
         repeat_flags::<BackupArgs>(|_| true),
         repeat_flags::<DiscoverArgs>(|flag| flag == "cluster" || flag.starts_with("ssh-")),
@@ -256,17 +256,22 @@ pub(super) fn suggest_hosts(ambiguity: &HostAmbiguity) -> String {
 }
 
 /// The commands that need no access to the other hosts.
-fn suggest_without_ssh(reachable: &[String], has_file: bool) -> String {
+fn suggest_without_ssh(reachable: &[String], silent: &[String], has_file: bool) -> String {
     let (place, hosts) = match reachable {
         [one] if !is_this_machine(one) => ("the host that responded", quote(one)),
         [] | [_] if has_file => ("on one etcd host that has the file", "localhost".to_owned()),
         [] | [_] => ("on the host with the newest data", "localhost".to_owned()),
         several => ("the hosts that responded", quote(&several.join(","))),
     };
+    // If no host has responded, the command runs on one of the silent ones.
+    let lost = match reachable.len() < silent.len() && !reachable.is_empty() {
+        true => format!(" --lost-hosts {}", quote(&silent.join(","))),
+        false => String::new(),
+    };
     format!(
         "\nhelp: if the cluster has quorum, run this on the broken member's host: `lifeboat recover \
-         replace`\nhelp: if not, first recover {place}, and then replace the others: `{} --discover \
-         {hosts}`",
+         replace`\nhelp: if not, stop etcd on the others, recover {place}, and then replace them: \
+         `{} --discover {hosts}{lost}`",
         repeat_run()
     )
 }

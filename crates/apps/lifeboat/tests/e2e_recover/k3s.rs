@@ -79,7 +79,7 @@ fn k3s_returns_to_before_a_token_rotation_and_onto_blank_hosts() {
     site.replace_hosts();
     site.recover("").code_is(1).stderr_has(&["/usr/local/bin/k3s is not installed"]);
     site.hosts.iter().for_each(install_k3s);
-    site.recover_to_protected("");
+    site.recover_to_protected("--original-is-lost");
     assert_eq!(read_key(&cluster, 2), "later\n");
 }
 

@@ -100,8 +100,11 @@ fn a_run_proceeds_only_while_the_other_members_are_down() {
     scene.hosts[0].ssh("mv /etc/etcd/away /etc/etcd/pki");
 
     on_others(&scene, "systemctl kill --signal=KILL etcd; systemctl stop etcd");
+    let lost = format!("--lost-hosts {others}`");
+    run_first(&scene, &[]).code_is(5).stderr_has(&["could form a second cluster", &lost]);
+    let lost = ["--lost-hosts", &others];
     let claim = Gate::before(&scene.hosts[0], "mv", "*/plan.yaml.part*");
-    let run = WatchedRun::start(&mut recover_first(&scene, "run", &[]));
+    let run = WatchedRun::start(&mut recover_first(&scene, "run", &lost));
     claim.wait();
     on_others(&scene, "systemctl start --no-block etcd");
     on_others(&scene, "systemctl start etcd");
@@ -110,7 +113,7 @@ fn a_run_proceeds_only_while_the_other_members_are_down() {
 
     on_others(&scene, "systemctl kill --signal=KILL etcd; systemctl stop etcd");
     let gate = Gate::before(&scene.hosts[0], "systemctl", "*stop*");
-    let mut run = WatchedRun::start(&mut recover_first(&scene, "run", &[]));
+    let mut run = WatchedRun::start(&mut recover_first(&scene, "run", &lost));
     gate.wait();
     run.kill();
     gate.open();

@@ -1,7 +1,7 @@
 //! `--replaces` on hosts with systemd. `tools/kube/protect.sh` covers kubeadm.
 
 use crate::e2e_recover::{init::install, sheet::Site};
-use testbed::{Etcd, EtcdOnHosts, Host, Hosts, Security, UnitStyle};
+use testbed::{Etcd, EtcdOnHosts, Host, Hosts, Identity, Security, UnitStyle};
 
 #[test]
 #[ignore = "exhaustive: runs in ./test release"]
@@ -27,7 +27,7 @@ fn new_host_takes_the_place_of_the_only_member() {
     site.run_on(new, &command).code_is(5).stderr_has(&["would split the cluster"]);
 
     old.cut_power();
-    let run = site.run_on(new, "sh sheet --replaces m1 -v").code_is(6);
+    let run = site.run_on(new, "sh sheet --replaces m1 --original-is-lost -v").code_is(6);
     assert!(run.stdout.ends_with("Protected: prod\n"), "{run}");
     run.stderr_has(&["keeps its own /etc/etcd/pki/server.pem", "restart and unseal Vault"]);
     let etcdctl = format!("{} {}", cluster.etcdctl_on_host(), cluster.flags_on_host());
@@ -86,7 +86,9 @@ fn old_host_is_found_although_its_name_leads_to_the_new_one() {
     let leaves_out = format!("leaves out http://{}:2380", old.address());
     site.run_on(new, "sh sheet --replaces m1").code_is(5).stderr_has(&[&leaves_out, "would split"]);
     old.cut_power();
-    site.run_on(new, "sh sheet --replaces m1 -v").ok().stderr_has(&["m1=http://etcd.test:2380"]);
+    site.run_on(new, "sh sheet --replaces m1 --original-is-lost -v")
+        .ok()
+        .stderr_has(&["m1=http://etcd.test:2380"]);
     assert!(new.ssh(&format!("{} get key", cluster.etcdctl_on_host())).stdout.contains("first"));
 }
 
@@ -120,11 +122,28 @@ fn rehearsal_starts_no_backups() {
         assert!(!spare.is_active("lifeboat"));
         run.stderr_has(&["resuming run", &format!("backups were not started, because {reason}")])
     };
-    rehearse("", "the original cluster still writes", 6);
+    let roll_back = "lifeboat recover rollback --yes && systemctl is-enabled lifeboat";
+    rehearse("--original-is-lost", "the original cluster still writes", 6);
     production.ssh("lifeboat backup --wait 5m && lifeboat status");
-    spare.ssh("lifeboat recover rollback --yes && systemctl is-enabled lifeboat");
+    spare.ssh(roll_back);
 
-    production.ssh("systemctl stop lifeboat etcd");
+    // Without a capture, the repository does not show that the original is in service.
+    production.ssh("systemctl stop lifeboat");
+    rehearse("", "nobody has confirmed that the original cluster is lost", 6);
+    spare.ssh(roll_back);
+    let answer = |answer: &str| {
+        let sheet = "script -qec 'sh sheet --replaces m1' /dev/null";
+        site.run_on(spare, &format!("printf '{answer}\\nprod\\n' | {sheet}")).ok().stdout
+    };
+    assert!(answer("no").contains("because this is a rehearsal"));
+    spare.ssh(roll_back);
+
+    production.ssh("systemctl stop etcd");
+    assert!(answer("yes").contains("Protected: prod"));
+    spare.ssh("grep -rl AGE-SECRET /etc/lifeboat");
+    site.run_on(spare, roll_back).ok();
+    let secrets = format!("-e AGE-SECRET -e {}", Identity::Admin.secret());
+    assert_eq!(spare.try_ssh(&format!("grep -rl {secrets} /etc/lifeboat")).stdout, "");
     let report = rehearse("--no-backups", "--no-backups was passed", 0).stderr;
     let (_, init) = report.split_once("with the store's credentials: ").expect(&report);
     assert!(init.contains("AWS_ENDPOINT_URL_S3='http://"), "{init}");

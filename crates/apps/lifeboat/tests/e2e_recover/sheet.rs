@@ -139,9 +139,9 @@ fn recover_each_disaster(count: u8, style: UnitStyle) {
     assert_eq!(read_key(&cluster), "only in history");
 
     site.replace_hosts();
-    site.recover("--dry-run --verbose").ok();
+    assert!(site.recover("--dry-run --verbose").ok().stdout.contains("--original-is-lost"));
     site.on_all("test ! -e /etc/etcd && test ! -e /etc/lifeboat");
-    site.recover_to_protected("").stderr_has(&["built for etcd 3.6"]);
+    site.recover_to_protected("--original-is-lost").stderr_has(&["built for etcd 3.6"]);
     assert_eq!(read_key(&cluster), "only in history");
     site.on_all("systemctl is-enabled etcd && ! grep -rE 'AGE-SECRET|PRIVATE KEY' /var/lib/lifeboat/recover");
 }
@@ -190,7 +190,7 @@ fn sheet_replaces_the_files_of_a_reinstalled_host() {
     host.ssh("grep -x ETCD_FORCE_NEW_CLUSTER=false /etc/default/etcd");
     host.ssh("cd /var/backups/lifeboat-*/etc/etcd/pki && grep another ca.pem && ls more/other");
     host.ssh("cd /etc/etcd/pki && grep newer keys.yaml && test -L more && grep linked more/*");
-    site.recover_to_protected("-v").stderr_has(&["0 to add, 0 to replace"]);
+    site.recover_to_protected("-v --original-is-lost").stderr_has(&["0 to add, 0 to replace"]);
     assert_eq!(read_key(&cluster), "first");
     assert_eq!(host.ssh("stat -c %a / /etc /etc/default").stdout, "755\n755\n755\n");
 }
@@ -207,12 +207,12 @@ fn sheet_needs_the_etcd_password_only_to_verify_and_to_resume_backups() {
     site.run_on(&site.hosts[0], init).stderr_has(&["has another etcd user"]);
     assert_eq!(site.hosts[0].ssh("cat /etc/lifeboat/etcd-password").stdout, "sesame\n");
     site.replace_hosts();
-    let run = site.recover("").code_is(6).stderr_has(&["NOT PROTECTED"]);
+    let run = site.recover("--original-is-lost").code_is(6).stderr_has(&["NOT PROTECTED"]);
     assert!(run.stdout.contains("not compared") && !run.stdout.contains("Protected"), "{run}");
     assert_eq!(read_key(&cluster), "first");
 
     site.replace_hosts();
-    let run = site.recover_to_protected("--user root:sesame");
+    let run = site.recover_to_protected("--user root:sesame --original-is-lost");
     assert!(run.stdout.contains("matching the backup"), "{run}");
 
     // Without the password, an etcd that cannot start is reported too.
@@ -304,7 +304,7 @@ fn sheet_from_windows_restores_a_wrapper_script_on_a_host_with_read_only_usr() {
     let as_root = |command| host.ssh_as("ops", &format!("cd /srv && echo {command} | sudo -s"));
     as_root("sh sheet --dry-run").ok();
     assert!(!host.path("/opt/bin/etcd").exists());
-    let run = as_root("sh sheet").ok();
+    let run = as_root("sh sheet --original-is-lost").ok();
     assert!(run.stdout.ends_with("Protected: etcd\n"), "{run}");
     assert_eq!(read_key(&cluster), "first");
     assert_eq!(host.ssh("stat -c %a /opt/bin/etcd").stdout, "755\n");

@@ -37,7 +37,10 @@ fn printed_commands_recover_one_member_and_then_all() {
     first.ssh(&format!("grep -F {}: /etc/lifeboat/lifeboat.yaml", second.address()));
     first.ssh("systemctl stop etcd");
     third.ssh("systemctl stop etcd");
-    let plan = first.ssh("lifeboat recover run --discover localhost --dry-run");
+    let alone = "lifeboat recover run --discover localhost --dry-run";
+    let silent = format!("--lost-hosts {}", third.address());
+    first.try_ssh(alone).code_is(5).stderr_has(&[&silent]);
+    let plan = first.ssh(&format!("{alone} {silent}"));
     assert!(!plan.stderr.contains("is named m2"), "{plan}");
     site.on_all(WIPE);
     second.try_ssh("lifeboat recover replace").code_is(5).stderr_has(&["`lifeboat doctor`"]);

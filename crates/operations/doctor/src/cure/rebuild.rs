@@ -35,8 +35,9 @@ impl Observations {
     ) -> Vec<Step> {
         let unqueried = crate::cluster::list_unqueried(self).map(|it| &it.name);
         let unqueried = Vec::from_iter(unqueried.chain(&self.unexamined).map(MemberFacts::named));
-        let mut members = Vec::from_iter(self.members.iter().chain(&unqueried));
-        members.retain(|it| !gone.contains(&it.name.as_str()));
+        let all = self.members.iter().chain(&unqueried);
+        let (lost, members): (Vec<_>, Vec<_>) =
+            all.partition(|member| gone.contains(&member.name.as_str()));
         let own = self.members.iter().find(|it| it.service().is_some());
         let own = own.filter(|_| self.cluster_file.is_none() && self.platform().is_none());
         let first = own.map(|own| first.unwrap_or(own));
@@ -64,6 +65,13 @@ impl Observations {
             None => self.list_hosts(&members),
         };
         let command = command.and(hosts.iter().flat_map(|hosts| ["--discover", hosts]));
+        // The earlier steps have stopped the other members, or have found them to be lost.
+        let others = members.iter().copied().filter(|member| is_other(member));
+        let left_out = Vec::from_iter(others.chain(lost.iter().copied()));
+        let may_have_quorum = left_out.len() * 2 > members.len() + lost.len();
+        let silent = self.list_hosts(&left_out);
+        let silent = silent.filter(|_| may_have_quorum && command.verb == Verb::Recover);
+        let command = command.and(silent.iter().flat_map(|hosts| ["--lost-hosts", hosts]));
         let host = first.and_then(MemberFacts::name_other_host);
         steps.push(Step { host, ..self.suggest(text, &command) });
         // An emptied member may know no other one, as on kubeadm's first node.

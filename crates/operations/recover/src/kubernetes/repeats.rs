@@ -50,8 +50,17 @@ fn is_due(job: &Value, now: Timestamp) -> Option<bool> {
     Some(schedule.after(since)? <= now)
 }
 
-/// Lists the workloads in a database that will repeat, as lines of a plan.
-pub fn describe_repeats(db: &bolt::Db<'_>, now: Timestamp) -> Vec<String> {
+/// The workloads that will repeat.
+#[derive(Default)]
+pub(crate) struct Repeats {
+    /// The lines of a plan that name them.
+    pub(crate) lines: Vec<String>,
+    /// Whether there may be a CronJob or a Job among them. Pods cannot be suspended.
+    pub(crate) has_jobs: bool,
+}
+
+/// Finds the workloads in a database that will repeat.
+pub(crate) fn find_repeats(db: &bolt::Db<'_>, now: Timestamp) -> Repeats {
     let (keys, mut latest) = (db.bucket(bucket::KEY).ok().flatten(), BTreeMap::new());
     for record in keys.iter().flat_map(records).flatten() {
         let Ok(KeyValue { key, value, .. }) = KeyValue::parse(record.value) else { continue };
@@ -61,7 +70,7 @@ pub fn describe_repeats(db: &bolt::Db<'_>, now: Timestamp) -> Vec<String> {
             latest.insert((kind, key), value);
         }
     }
-    let (mut lines, mut encrypted) = (Vec::new(), 0);
+    let (mut lines, mut encrypted, mut has_jobs) = (Vec::new(), 0, false);
     for (number, (_, kind, title)) in KINDS.into_iter().enumerate() {
         let mut names = Vec::new();
         for (_, value) in latest.iter().filter(|((it, _), _)| *it == number) {
@@ -74,6 +83,7 @@ pub fn describe_repeats(db: &bolt::Db<'_>, now: Timestamp) -> Vec<String> {
                 names.push(format!("{}/{}", name("namespace"), name("name")));
             }
         }
+        has_jobs |= kind != "Pod" && (!names.is_empty() || encrypted > 0);
         if names.len() > NAMES_SHOWN {
             let more = names.split_off(NAMES_SHOWN).len();
             names.push(format!("and {more} more"));
@@ -83,7 +93,7 @@ pub fn describe_repeats(db: &bolt::Db<'_>, now: Timestamp) -> Vec<String> {
     lines.extend((encrypted > 0).then(|| {
         format!("perhaps some of {encrypted} CronJobs, Jobs and Pods that are encrypted at rest")
     }));
-    lines
+    Repeats { lines, has_jobs }
 }
 
 #[cfg(test)]

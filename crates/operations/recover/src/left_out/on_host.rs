@@ -20,6 +20,7 @@ use source::{DataLineage, list_databases};
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs,
+    io::ErrorKind,
     net::{IpAddr, SocketAddr},
     path::Path,
     time::Duration,
@@ -52,6 +53,9 @@ pub struct PeerQuestion {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PeerAnswer {
     pub(crate) lists: Vec<MemberList>,
+    /// The members according to the data in use.
+    #[serde(default)]
+    pub(super) current: Vec<Member>,
     #[serde(default)]
     pub(crate) start_risks: StartRisks,
     pub(super) platform: Option<Platform>,
@@ -84,8 +88,10 @@ impl PeerQuestion {
             add(&file.to_string_lossy(), DataLineage::read_members(&file).unwrap_or_default());
         }
         let files = StoppedMember::new(&data_dir, host.wal_dir.clone());
-        if DataLineage::read_members(&files.database()).is_none_or(|it| it.is_empty()) {
-            add("the WAL", list_raft_members(&files));
+        let mut current = DataLineage::read_members(&files.database()).unwrap_or_default();
+        if current.is_empty() {
+            current = list_raft_members(&files);
+            add("the WAL", current.clone());
         }
         for etcd in report.all_etcds().filter(|it| it.data_dir == host.data_dir) {
             let mut by_name = BTreeMap::<_, Vec<_>>::new();
@@ -105,7 +111,8 @@ impl PeerQuestion {
         let own = report.all_etcds().filter(|it| it.data_dir == host.data_dir);
         let own = own.filter(|it| it.service.as_ref() == Some(&self.service)).map(StartRisks::of);
         let start_risks = self.start_risks.iter().cloned().chain(own).next().unwrap_or_default();
-        PeerAnswer { lists, start_risks: start_risks.confirm_here(), platform, probes: Vec::new() }
+        let start_risks = start_risks.confirm_here();
+        PeerAnswer { lists, current, start_risks, platform, probes: Vec::new() }
     }
 
     /// The hosts that connect to the peer port. They are the only evidence of members that joined
@@ -137,15 +144,17 @@ impl PeerQuestion {
         let dial = async |address: String| {
             let found = Vec::from_iter(lookup_host(address).await.into_iter().flatten());
             let is_own = found.iter().any(|it| self.has_port(Some(it.port())) && is_local(it.ip()));
-            (is_own, TcpStream::connect(&found[..]).await.is_ok())
+            (is_own, TcpStream::connect(&found[..]).await.err().map(|error| error.kind()))
         };
         let dials = join_all(addresses(member).map(|it| timeout(PROBE_TIMEOUT, dial(it))));
         let urls = list_client_urls(host, member);
         let (dials, states) = futures::join!(dials, join_all(urls.map(|url| query(host, url))));
         let state = states.into_iter().flatten().max_by_key(|it| it.has_quorum);
+        let has_ended_with = |wanted| dials.iter().flatten().any(|(_, error)| *error == wanted);
         Probe {
             is_included: dials.iter().flatten().any(|(is_own, _)| *is_own),
-            is_open: dials.iter().flatten().any(|(_, is_open)| *is_open),
+            is_open: has_ended_with(None),
+            is_refused: has_ended_with(Some(ErrorKind::ConnectionRefused)),
             ..state.unwrap_or_default()
         }
     }

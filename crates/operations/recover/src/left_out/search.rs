@@ -110,6 +110,7 @@ impl LeftOut {
                 backup.member_lists.clone().unwrap_or_default();
             // An earlier list without a recovered member is from before a move to other hosts.
             earlier.retain(|list| found.overlaps(&list.members));
+            found.current.extend(current.iter().flat_map(|list| &list.members).flat_map(addresses));
             current.into_iter().chain(earlier).for_each(|list| found.add(list));
             // The plan of an earlier release lacks the list of its file.
             let members = DataLineage::read_members(Path::new(&backup.from)).unwrap_or_default();
@@ -131,6 +132,7 @@ impl LeftOut {
     ) -> Result<(), RunError> {
         for (label, answer) in hosts {
             self.platform = self.platform.or(answer.platform);
+            self.current.extend(answer.current.iter().flat_map(addresses));
             for list in answer.lists.clone() {
                 self.add(MemberList { source: format!("{} on {label}", list.source), ..list });
             }
@@ -146,6 +148,7 @@ impl LeftOut {
                 self.included.extend(addresses(member).filter(|_| probe.is_included));
                 let best = self.probes.entry(address(&member.peer_urls[0])).or_default();
                 best.is_open |= probe.is_open;
+                best.is_refused |= probe.is_refused;
                 best.revision = best.revision.max(probe.revision);
                 if (probe.has_quorum, probe.members.len()) > (best.has_quorum, best.members.len()) {
                     (best.has_quorum, best.members) = (probe.has_quorum, probe.members);

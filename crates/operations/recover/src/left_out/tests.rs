@@ -66,6 +66,34 @@ fn only_a_running_majority_of_the_same_cluster_is_refused() {
 }
 
 #[test]
+fn silent_hosts_are_named_if_they_could_form_a_quorum() {
+    // The recovered hosts, a recorded list, the latest members, and the hosts that refuse or accept
+    // connections to the peer port.
+    for (case, included, recorded, current, refusing, open, expected) in [
+        ("majority", "a", "abc", "abc", "", "", "bc"),
+        ("minority", "ab", "abc", "abc", "", "", ""),
+        ("one of them runs", "a", "abc", "abc", "", "b", "c"),
+        ("removed and gone", "a", "abc", "a", "", "", ""),
+        ("removed, but up", "a", "abc", "a", "bc", "", "bc"),
+        ("another cluster", "x", "abc", "abc", "abc", "", ""),
+    ] {
+        let list_addresses = |hosts| members(hosts, 0).iter().flat_map(addresses).collect();
+        let probe = |host: char| {
+            let (is_open, is_refused) = (open.contains(host), refusing.contains(host));
+            (format!("{host}:2380"), Probe { is_open, is_refused, ..Probe::default() })
+        };
+        let found = LeftOut {
+            included: list_addresses(included),
+            current: list_addresses(current),
+            lists: vec![MemberList { source: String::new(), members: members(recorded, 0) }],
+            probes: recorded.chars().map(probe).collect(),
+            ..LeftOut::default()
+        };
+        assert_eq!(String::from_iter(found.list_silent_hosts(&[])), expected, "{case}");
+    }
+}
+
+#[test]
 #[cfg(target_endian = "little")]
 fn connections_are_parsed_from_both_tables() {
     for prefix in ["", "0000000000000000FFFF0000"] {

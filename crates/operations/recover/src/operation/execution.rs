@@ -53,7 +53,7 @@ impl<F: RecoveryFrontend> Recovery<'_, F> {
         let backup = plan.stored_backup().clone();
         let needs_files = run.needs_files()?;
         let reads_repository =
-            needs_files || run.starts_new_backups() || run.must_check_latest()?;
+            needs_files || plan.starts_new_backups() || run.must_check_latest()?;
         if access.is_none() && backup.name.is_some() && reads_repository {
             match self.frontend.find_planned_backup(&RecoveryPlan { backup, ..plan.clone() }) {
                 Ok(source) => access = source.repository_access().cloned(),

@@ -3,7 +3,9 @@
 use super::{BackupSource, OperationEvent, Outcome, RecoveryError, RecoveryFrontend, wait};
 use crate::{
     DiscoveredCluster, Fleet, Goal, PlanFacts, PlanRequest, RecoveryPlan, Refusal, Review,
-    RunError, RunStore, describe_repeats, plan_run,
+    RunError, RunStore,
+    kubernetes::{Repeats, find_repeats},
+    plan_run,
 };
 use advice::{Explain, FailureKind, LossRefused};
 use data_dir::WriteSample;
@@ -237,7 +239,13 @@ impl<F: RecoveryFrontend> Proposal<'_, F> {
         let undone = self.frontend.describe_undone(&mut plan, source);
         let mut lines = undone.map_err(RecoveryError::Frontend)?;
         lines.extend(describe_discarded(&plan, &facts, source).map(|text| ("discards", text)));
-        lines.extend(self.find_repeats(&plan, source)?.into_iter().map(|text| ("repeats", text)));
+        let repeats = self.find_repeats(&plan, source)?;
+        // A suspended Job can be resumed, but one that has run again cannot be undone.
+        if repeats.has_jobs && request.suspends_jobs.is_none() && plan.can_suspend_jobs() {
+            plan.kubernetes.suspends_jobs = true;
+        }
+        let fate = repeats.has_jobs.then(|| describe_fate_of_jobs(&plan));
+        lines.extend(repeats.lines.into_iter().chain(fate).map(|text| ("repeats", text)));
         if !is_run {
             lines.extend(self.frontend.describe_drills(&plan, source).map(|text| ("drill", text)));
         }
@@ -246,39 +254,34 @@ impl<F: RecoveryFrontend> Proposal<'_, F> {
     }
 
     /// Names the Kubernetes workloads that will repeat. This fetches the backup.
-    fn find_repeats(
-        &self,
-        plan: &RecoveryPlan,
-        source: &mut BackupSource,
-    ) -> Outcome<Vec<String>, F> {
+    fn find_repeats(&self, plan: &RecoveryPlan, source: &mut BackupSource) -> Outcome<Repeats, F> {
         let stored = source.point.in_repository().map(|point| &point.chosen.backup.manifest.etcd);
         if !stored.map_or(plan.find_api_host().is_some(), |etcd| etcd.kubernetes_uid.is_some()) {
-            return Ok(Vec::new());
+            return Ok(Repeats::default());
         }
         let point = match wait(self.frontend, source.fetch(&self.folder())) {
             // The loss is refused once the plan is shown.
             Err(RecoveryError::Source(error)) if error.kind() == FailureKind::KnownLoss => {
-                return Ok(Vec::new());
+                return Ok(Repeats::default());
             }
             Err(RecoveryError::Source(error)) if !matches!(self.purpose, Purpose::Run { .. }) => {
                 let cause = error.to_string().replace(char::is_control, " ");
-                return Ok(vec![format!("not known: {cause}")]);
+                return Ok(Repeats { lines: vec![format!("not known: {cause}")], has_jobs: false });
             }
             point => point?,
         };
-        let mut lines = describe_repeats(&point.snapshot.db(), Timestamp::now());
-        if !lines.is_empty() {
-            let repeat = "these will run, even if they have run since the point";
-            lines.push(match plan.kubernetes.access.as_ref().filter(|_| plan.can_suspend_jobs()) {
-                Some((host, access)) if plan.kubernetes.suspends_jobs => format!(
-                    "the CronJobs and Jobs will be suspended with {} on {host}; Pods cannot be",
-                    access.kubeconfig.display()
-                ),
-                Some(_) => format!("{repeat}; --suspend-jobs suspends the CronJobs and Jobs"),
-                None => repeat.to_owned(),
-            });
-        }
-        Ok(lines)
+        Ok(find_repeats(&point.snapshot.db(), Timestamp::now()))
+    }
+}
+
+fn describe_fate_of_jobs(plan: &RecoveryPlan) -> String {
+    match plan.kubernetes.access.as_ref().filter(|_| plan.kubernetes.suspends_jobs) {
+        Some((host, access)) => format!(
+            "the CronJobs and Jobs will be suspended with {} on {host}, unless you pass \
+             --suspend-jobs=false; Pods cannot be",
+            access.kubeconfig.display()
+        ),
+        None => "these will run, even if they have run since the point".to_owned(),
     }
 }
 

@@ -2,14 +2,14 @@
 
 use super::{
     BackupReader, BackupSource, FinishedRun, Frontend, Located, OperationEvent, OtherOptions,
-    Outcome, Proposed, RecoveryError, begin_run, end_broken_run,
+    Outcome, Proposed, Question, RecoveryError, begin_run, end_broken_run,
     hold::HeldPoint,
     proposal::Purpose,
     unfinished::{Start, Successor, find_start},
     wait,
 };
 use crate::{
-    BuiltData, Fleet, Goal, HostSecrets, HostSetup, Journal, PlanRequest, RecoveryPlan,
+    BuiltData, Fleet, Goal, HostSecrets, HostSetup, Journal, Original, PlanRequest, RecoveryPlan,
     RecoveryRun, Review, RunError, RunStanding, RunStore, VerifiedCluster,
 };
 use data_dir::BackupSupply;
@@ -40,6 +40,9 @@ pub trait RecoveryFrontend: Frontend {
     /// Shows the plan of a resumed run whose checks were repeated, and fails unless the user
     /// agrees to it again.
     fn confirm_again(&self, plan: &RecoveryPlan, review: &Review) -> Result<(), Self::Error>;
+
+    /// Asks the user. Returns `None` if nobody can be asked.
+    fn ask(&self, question: Question) -> Result<Option<bool>, Self::Error>;
 
     /// Finds the backup that a new plan would restore. Returns `None` if the user must choose one.
     fn find_backup(&self, spec: &ClusterSpec) -> Result<Option<BackupSource>, Self::Error>;
@@ -85,12 +88,14 @@ pub struct RecoveryOptions {
     pub has_member: bool,
     /// Whether data that may be in use can be replaced.
     pub allows_healthy: bool,
-    /// Whether the original cluster stays in service, so that the hosts start no backups.
-    pub is_rehearsal: bool,
+    /// What has become of the original cluster, if the user has said so.
+    pub original: Option<Original>,
     /// Whether the user has confirmed the run before its plan.
     pub is_confirmed: bool,
     /// Whether the CronJobs and Jobs that would repeat are suspended, if the user has decided.
     pub suspends_jobs: Option<bool>,
+    /// The hosts of left-out members that are lost, or stay stopped.
+    pub lost_hosts: Vec<String>,
     /// Former members' hosts that another cluster now uses.
     pub unrelated_hosts: Vec<String>,
     /// How long etcd may take to become healthy, if not the default.
@@ -117,16 +122,22 @@ struct OpenRun {
 impl RecoveryOptions {
     pub(super) fn add_to(&self, request: &mut PlanRequest) {
         request.allows_healthy = self.allows_healthy;
-        request.suspends_jobs = self.suspends_jobs == Some(true);
+        request.suspends_jobs = self.suspends_jobs;
+        request.original = self.original;
+        request.lost_hosts.clone_from(&self.lost_hosts);
         request.unrelated_hosts.clone_from(&self.unrelated_hosts);
         if self.files_only {
             request.goal = Goal::Files;
         }
     }
 
+    fn is_rehearsal(&self) -> bool {
+        self.original == Some(Original::InService)
+    }
+
     /// Keeps the hosts of a rehearsal from starting their backups.
     pub(super) fn mark_rehearsal(&self, setups: &mut BTreeMap<String, HostSetup>) {
-        for setup in setups.values_mut().filter(|_| self.is_rehearsal) {
+        for setup in setups.values_mut().filter(|_| self.is_rehearsal()) {
             setup.mark_as_rehearsal("--no-backups was passed");
         }
     }
@@ -189,7 +200,8 @@ impl<F: RecoveryFrontend> Recovery<'_, F> {
         first_planned: Option<Timestamp>,
     ) -> Outcome<(BuiltData, VerifiedCluster), F> {
         let run = RecoveryRun { plan: &open.plan, journal: &open.journal, fleet: &open.fleet };
-        let expects_serving = self.options.allows_healthy || self.options.is_rehearsal;
+        let expects_serving =
+            self.options.allows_healthy || self.options.is_rehearsal() || open.plan.is_rehearsal();
         let may_serve_after = first_planned.or(expects_serving.then_some(open.plan.made));
         match self.execute(&run, open.source.take(), may_serve_after) {
             Ok(result) => Ok(result),
@@ -221,7 +233,8 @@ impl<F: RecoveryFrontend> Recovery<'_, F> {
         let frontend = &self.frontend;
         frontend.show_plan(&proposed.plan, &proposed.review).map_err(RecoveryError::Frontend)?;
         proposed.check_losses()?;
-        let Proposed { plan, review, fleet, source } = proposed;
+        let Proposed { mut plan, review, fleet, source } = proposed;
+        self.ask_questions(&mut plan)?;
         frontend.confirm(&plan, &review).map_err(RecoveryError::Frontend)?;
         let journal = begin_run(frontend, runs, &plan, &fleet, outdated)?;
         journal.record_preparation("survey", surveyed_in);
@@ -241,6 +254,9 @@ impl<F: RecoveryFrontend> Recovery<'_, F> {
         // Another build of `lifeboat` may continue the run.
         plan.agent = frontend.read_program().map_err(RecoveryError::Frontend)?;
         self.options.mark_rehearsal(&mut plan.setups);
+        if self.options.original.is_some() {
+            plan.confirm_original_lost();
+        }
         frontend.check_same_source(&plan).map_err(RecoveryError::Frontend)?;
         if let Some(suspends_jobs) = self.options.suspends_jobs {
             plan.kubernetes.suspends_jobs = suspends_jobs;

@@ -180,7 +180,7 @@ impl RecoveryRun<'_> {
         let has_started = journal.begun_steps()?.iter().any(|step| step.starts_with("start-"));
         if plan.restores_data() && !has_started {
             let left_out = self.search_left_out().await?;
-            review.check_left_out(plan, request, &left_out, true);
+            review.check_left_out(plan, &request.unrelated_hosts, &left_out, true);
         }
         let answers = self.survey_if_unchanged().await?;
         if let Some(answers) = answers.as_ref().filter(|_| plan.restores_data()) {
@@ -196,10 +196,8 @@ impl RecoveryRun<'_> {
         if !plan.restores_data() || plan.absent_hosts.is_empty() && !has_moved {
             return Ok(());
         }
-        let request =
-            PlanRequest { unrelated_hosts: unrelated_hosts.to_vec(), ..PlanRequest::default() };
         let mut review = Review::default();
-        review.check_left_out(plan, &request, &self.search_left_out().await?, true);
+        review.check_left_out(plan, unrelated_hosts, &self.search_left_out().await?, true);
         review.refusals.first().map_or(Ok(()), |refusal| Err(RunError::Split(refusal.to_string())))
     }
 

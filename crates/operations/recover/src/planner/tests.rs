@@ -110,7 +110,7 @@ fn apply(word: &str, request: &mut PlanRequest, facts: &mut PlanFacts) {
                 LeftOut::of_backup(&facts.cluster.spec, &facts.cluster.setups, Some(&listing));
         }
         "suspend-jobs" => {
-            request.suspends_jobs = true;
+            request.suspends_jobs = Some(true);
             let clients = "[{systemd: kube-apiserver, ready: 'https://127.0.0.1:6443/readyz'}, \
                            {systemd: kube-controller-manager}]";
             facts.cluster.spec.clients = serde_saphyr::from_str(clients).unwrap();

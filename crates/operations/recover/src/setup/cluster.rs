@@ -514,17 +514,20 @@ async fn visit_all(
 ) -> Result<Vec<HostReport>, DiscoveryError> {
     let overlay = FileOverlay::default();
     let reports = join_all(remotes.iter().map(|remote| visit_host(remote, &overlay))).await;
-    let (mut causes, mut reachable) = (Vec::new(), Vec::new());
+    let (mut causes, mut silent, mut reachable) = (Vec::new(), Vec::new(), Vec::new());
     for report in &reports {
         match report.findings.first() {
-            Some(Finding::Unreachable { why, .. }) => causes.push(why.clone()),
+            Some(Finding::Unreachable { why, .. }) => {
+                causes.push(why.clone());
+                silent.push(report.host.clone());
+            }
             _ => reachable.push(report.host.clone()),
         }
     }
     if causes.is_empty() {
         Ok(reports)
     } else {
-        Err(DiscoveryError::Unreachable { causes, reachable, members: members.to_vec() })
+        Err(DiscoveryError::Unreachable { causes, silent, reachable, members: members.to_vec() })
     }
 }
 

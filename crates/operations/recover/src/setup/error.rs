@@ -12,7 +12,12 @@ use std::io;
 #[expect(missing_docs, reason = "the message of each variant describes it and its fields")]
 pub enum DiscoveryError {
     #[error("cannot reach every host:{}", indent_lines(causes))]
-    Unreachable { causes: Vec<String>, reachable: Vec<String>, members: Vec<String> },
+    Unreachable {
+        causes: Vec<String>,
+        silent: Vec<String>,
+        reachable: Vec<String>,
+        members: Vec<String>,
+    },
     #[error("cannot determine how etcd runs; nothing was changed:{}", indent_lines(findings))]
     Incomplete { findings: Vec<String>, hosts: Vec<String> },
     #[error(transparent)]

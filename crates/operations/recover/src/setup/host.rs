@@ -233,7 +233,14 @@ impl PreparedHost {
         let needs_credentials =
             self.lacks_any(remote, repository.credential_files.values()).await?;
         let state = remote.run_script("systemctl is-enabled lifeboat 2>&1 || true\n").await?;
+        let directory = repository.url.starts_with('/').then(|| PathBuf::from(&repository.url));
+        let has_own_repository = match directory.as_ref().filter(|_| is_lost) {
+            Some(directory) => is_on_own_disk(remote, directory).await?,
+            None => false,
+        };
         self.setup.backups = Some(BackupService {
+            has_own_repository,
+            is_unconfirmed: false,
             is_enabled: !is_lost && state.lines().any(|line| line == "enabled"),
             withheld: None,
             is_rehearsal: false,
@@ -241,7 +248,7 @@ impl PreparedHost {
             needs_init: is_lost || needs_key || needs_credentials,
             needs_key,
             lacks_password,
-            directory: repository.url.starts_with('/').then(|| repository.url.clone().into()),
+            directory,
         });
         Ok(())
     }
@@ -344,6 +351,13 @@ async fn compare_files(
         }
     }
     Ok(())
+}
+
+/// Whether the directory exists on a file system that is not shared over the network.
+async fn is_on_own_disk(remote: &RemoteHost, directory: &Path) -> Result<bool, DiscoveryError> {
+    const LOCAL_TYPES: [&str; 6] = ["ext2/ext3", "xfs", "btrfs", "zfs", "tmpfs", "overlayfs"];
+    let script = format!("stat -f -c %T {} 2>/dev/null || true\n", quote_path(directory));
+    Ok(LOCAL_TYPES.contains(&remote.run_script(&script).await?.trim()))
 }
 
 #[cfg(test)]

@@ -45,7 +45,38 @@ match_repository_owner() {
   fi
 }
 
+list_own_files() { find /etc/lifeboat -maxdepth 1 -type f -exec cksum {} + 2>/dev/null; }
+
+# Records the key, the credentials and whatever else `set_up` has added.
+record_received_files() {
+  list_own_files | while read -r sum size file; do
+    cut -d' ' -f3- "$run_dir/files-before-setup" | grep -qxF "$file" || echo "$sum $size $file"
+  done >"$run_dir/received-files.part"
+  mv "$run_dir/received-files.part" "$run_dir/received-files"
+}
+
+# A file that has changed since, such as a rotated key, may be the only copy.
+remove_received_files() {
+  [ -e "$run_dir/files-before-setup" ] || return 0
+  [ -e "$run_dir/received-files" ] || record_received_files
+  while read -r sum size file; do
+    [ "$(cksum "$file" 2>/dev/null)" != "$sum $size $file" ] || rm -f "$file"
+  done <"$run_dir/received-files"
+}
+
 set_up() {
+  if [ ! -e "$run_dir/files-before-setup" ]; then
+    list_own_files >"$run_dir/files-before-setup.part"
+    mv "$run_dir/files-before-setup.part" "$run_dir/files-before-setup"
+  fi
+  rm -f "$run_dir/received-files"
+  initialise
+  result=$?
+  record_received_files
+  return $result
+}
+
+initialise() {
   if [ -n "$directory" ] && [ ! -e "$directory/lifeboat.json" ]; then
     echo "error: the repository $directory is not on this host; mount it"
     return 1
@@ -127,4 +158,5 @@ resume_backups() {
 undo_resume() {
   ! is_running || systemctl stop lifeboat
   [ -e "$run_dir/backups-were-enabled" ] || disable_service
+  remove_received_files
 }

@@ -25,7 +25,8 @@ use user::Ending;
 /// Even seeds have a daemon with history.
 const SUITE_SEEDS: &str = "2,15,27";
 
-const SHEET: &str = "sh recovery-sheet.txt --replaces m1";
+/// A careless user also rehearses with this command.
+const SHEET: &str = "sh recovery-sheet.txt --replaces m1 --original-is-lost";
 
 /// The time between two events of one day.
 const PAUSE: i64 = 1_200;

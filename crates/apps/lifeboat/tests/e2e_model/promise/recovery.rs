@@ -39,11 +39,13 @@ pub(super) fn recover_and_check(site: &Site, verdicts: &[Option<Value>], random:
         }
     }
     let run = match site.members() {
-        [only] => run_sheet_on(only, &sheet, &key, ""),
+        [only] => run_sheet_on(only, &sheet, &key, "--original-is-lost"),
         _ => {
             fs::write(site.hosts.folder().join("key.txt"), key).unwrap();
             let mut shell = site.hosts.admin_shell(&sheet);
-            shell.args(["--yes", "--agent"]).arg(site.hosts.lifeboat_launcher());
+            shell
+                .args(["--yes", "--original-is-lost", "--agent"])
+                .arg(site.hosts.lifeboat_launcher());
             Run::of(shell.envs(Identity::Admin.env()))
         }
     };
