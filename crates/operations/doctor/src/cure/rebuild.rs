@@ -4,6 +4,7 @@ use crate::{
     facts::{MemberFacts, Observations},
     finding::Step,
     live::address,
+    membership::list_former_peers,
 };
 use advice::{Suggestion, Verb};
 use hosts::{
@@ -35,7 +36,12 @@ impl Observations {
     ) -> Vec<Step> {
         let unqueried = crate::cluster::list_unqueried(self).map(|it| &it.name);
         let unqueried = Vec::from_iter(unqueried.chain(&self.unexamined).map(MemberFacts::named));
-        let all = self.members.iter().chain(&unqueried);
+        // An emptied member knows its former peers only from its settings or its backups.
+        let former = list_former_peers(self).into_iter().filter(|name| {
+            gone.contains(&name.as_str()) && unqueried.iter().all(|known| known.name != *name)
+        });
+        let former = Vec::from_iter(former.map(MemberFacts::named));
+        let all = self.members.iter().chain(&unqueried).chain(&former);
         let (lost, members): (Vec<_>, Vec<_>) =
             all.partition(|member| gone.contains(&member.name.as_str()));
         let own = self.members.iter().find(|it| it.service().is_some());
@@ -106,10 +112,24 @@ impl Observations {
                 member.live.as_ref().map(|it| format!("http://{}", address(&it.endpoint)));
             let mut urls = own.chain(listed).chain(&endpoint);
             let remote = urls.clone().find_map(|url| remote_host_of_url(url));
-            remote.or_else(|| host_of_url(urls.next_back()?))
+            remote
+                .or_else(|| host_of_url(urls.next_back()?))
+                .or_else(|| self.find_former_host(&member.name))
         };
         let hosts = Vec::from_iter(members.iter().filter_map(host).collect::<BTreeSet<_>>());
         (!hosts.is_empty()).then(|| hosts.join(","))
+    }
+
+    /// The host of a member in `--initial-cluster`. A peer in a backup is named by its host.
+    fn find_former_host(&self, name: &str) -> Option<String> {
+        let locals = self.members.iter().filter_map(|member| member.local.as_ref());
+        let mut initial = locals.flat_map(|local| &local.initial_cluster);
+        if let Some((_, url)) = initial.find(|(listed, _)| listed == name) {
+            return host_of_url(url);
+        }
+        let clusters = self.backups.iter().flat_map(|backups| &backups.report.clusters);
+        let urls = clusters.flat_map(|cluster| &cluster.peer_urls);
+        urls.filter_map(|url| host_of_url(url)).find(|host| host == name)
     }
 }
 
