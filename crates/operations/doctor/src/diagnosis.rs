@@ -141,7 +141,7 @@ impl Diagnosis {
                     step.host.is_none()
                         && (step.only_if.is_none() || fault.cause != Cause::DataDamaged)
                 }
-                _ => step.restores() && step.revision > Some(revision),
+                _ => step.restores() && (step.is_choice || step.revision > Some(revision)),
             };
             let offers_repair = fault.cure.iter().any(|step| step.verb == Some(Verb::Repair));
             is_about_data && !offers_repair && fault.cure.iter().any(is_better)

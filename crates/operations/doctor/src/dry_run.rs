@@ -92,6 +92,12 @@ pub enum Quality {
     Incomparable,
 }
 
+impl DryRun {
+    pub(crate) fn shows_divergence(&self) -> bool {
+        matches!(self, Self::Undecided { have_diverged: true, .. })
+    }
+}
+
 impl Outcome {
     /// The data that was rebuilt from a member's files.
     pub fn of_state(state: &StateReport) -> Self {

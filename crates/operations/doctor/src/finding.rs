@@ -199,6 +199,9 @@ pub struct Step {
     /// Whether the command applies doctor's safe fixes, to all members at once.
     #[serde(skip)]
     pub(crate) applies_fixes: bool,
+    /// Whether it uses one of several sources that have diverged, so that the user must choose.
+    #[serde(skip)]
+    pub(crate) is_choice: bool,
     /// The dry run that must be run before the cure can be chosen.
     #[serde(skip)]
     pub(crate) pending: Option<DryRunRequest>,

@@ -209,16 +209,16 @@ impl RepairArgs {
         };
         let revision = Outcome::of_state(&plan.state).revision.unwrap_or_default();
         let Some(fault) = diagnosis.find_better_cure(revision) else { return Ok(()) };
-        let message = match fault.cure.iter().filter_map(|step| step.revision).max() {
-            Some(later) if later > revision => format!(
-                "refusing to repair the member: it has revision {revision}, and another source has {later}"
-            ),
-            _ => {
-                "refusing to repair the member: it cannot rejoin its cluster with this data".into()
+        let reason = match fault.cure.iter().filter_map(|step| step.revision).max() {
+            Some(later) if later > revision => {
+                format!("it has revision {revision}, and another source has {later}")
             }
+            _ if plan.cluster_size == 1 => "another source has writes that it lacks".to_owned(),
+            _ => "it cannot rejoin its cluster with this data".to_owned(),
         };
+        let message = format!("refusing to repair the member: {reason}");
         let help = (plan.cluster_size == 1 && plan.database_bytes.is_some() && !member.salvage)
-            .then(|| format!("to use this member's older data, pass --at revision:{revision}"));
+            .then(|| format!("to use this member's data anyway, pass --at revision:{revision}"));
         let failure = Failure { exit: Exit::Refused, error: message.into(), help };
         Err(print_cure(failure, diagnosis, fault))
     }

@@ -47,6 +47,13 @@ const ONE_MEMBER: &[Outage] = &[
                 touch $data/member/wal/*.wal",
         cure: Cure::Choice,
     },
+    Outage {
+        name: "the same, with other writes that have passed the backup",
+        fault: "rm -r $data; cp -a /old $data; systemctl start etcd
+                for key in a b c; do etcdctl put $key 1; done
+                systemctl stop etcd; truncate -s 5000 $data/member/snap/db",
+        cure: Cure::Choice,
+    },
     Outage { name: "an emptied disk", fault: "rm -r $data/member", cure: Cure::Backup },
     // This is last, because it changes the repository.
     Outage {

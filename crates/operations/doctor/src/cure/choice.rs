@@ -159,11 +159,17 @@ impl Observations {
         let mut usable = Vec::<Usable>::new();
         let (mut queue, mut must_ask) = (VecDeque::from(candidates), false);
         while let Some(mut candidate) = queue.pop_front() {
-            if !must_ask && usable.iter().any(|other| other.supersedes(&candidate)) {
+            let is_superseded =
+                !must_ask && usable.iter().any(|other| other.supersedes(&candidate));
+            // Only a recovery finds that a member which is ahead has diverged from its backups.
+            let may_have_diverged = candidate.source.is_none()
+                && usable.iter().any(|other| other.candidate.is_repair());
+            if is_superseded && !may_have_diverged {
                 continue;
             }
             let expected = candidate.expected.clone();
             let (outcome, unchecked, blocked) = match self.look_up(&mut candidate) {
+                Some(result) if is_superseded && !result.shows_divergence() => continue,
                 Some(DryRun::Passed(outcome)) => (outcome, None, None),
                 Some(DryRun::Unchecked(why)) => (expected, Some(why), None),
                 Some(DryRun::Blocked { obstacle, revision }) => {
@@ -269,7 +275,8 @@ impl Observations {
         )];
         for found in usable {
             let condition = format!("you choose {}", found.candidate.title);
-            steps.extend(only_if(&condition, found.into_steps(self.runs_dry_runs())));
+            let own = found.into_steps(self.runs_dry_runs()).into_iter();
+            steps.extend(only_if(&condition, own.map(|step| Step { is_choice: true, ..step })));
         }
         Choice { steps, verdict: Verdict::Checked, revision: None }
     }

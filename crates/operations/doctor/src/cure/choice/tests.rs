@@ -49,7 +49,7 @@ fn cure_that_passes_and_loses_least_is_chosen() {
         revision: Some(Revision(revision)),
     };
     for (of_member, of_backup, commands, dry_runs) in [
-        (passed(100, 0, Exact), &backup, &["member"][..], 1),
+        (passed(100, 0, Exact), &backup, &["member"][..], 2),
         (passed(99, 0, Exact), &backup, &["backup"], 2),
         (refused.clone(), &backup, &["backup"], 2),
         (passed(99, 0, Exact), &refused, &["member"], 2),
