@@ -7,6 +7,7 @@ mod lost;
 mod refusals;
 mod salvage;
 mod split;
+mod write_sample;
 
 use etcd_schema::Lease;
 

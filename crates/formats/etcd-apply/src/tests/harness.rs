@@ -291,6 +291,14 @@ impl World {
         }
     }
 
+    /// Whether its log, without the first `purged` entries, lacks a write of the `backup`.
+    pub(super) fn lacks_write_of(&self, backup: &Self, purged: usize) -> bool {
+        let db = backup.clone().settle().db();
+        let sample = crate::WriteSample::of(&Db::open(&db).unwrap()).unwrap();
+        let segment = self.clone().purge(purged).segment();
+        sample.has_put_missing_from(&read_log(&segment).entries, self.applied().revision).unwrap()
+    }
+
     fn set_row(&mut self, bucket: &[u8], key: &[u8], value: &[u8]) {
         self.rows.entry(bucket.to_vec()).or_default().insert(key.to_vec(), value.to_vec());
     }

@@ -16,7 +16,8 @@ fn raise_alarm(seen: &mut Observations, alarm: &str) {
 }
 
 const DOCTOR: &str = "lifeboat doctor";
-const REBUILD_ALONE: &str = "lifeboat recover run --discover m1.test";
+const REBUILD_ALONE: &str = "lifeboat recover run --discover m1.test --lost-hosts m2.test,m3.test";
+const REBUILD_WITHOUT_OTHERS: &str = "lifeboat recover run c.yaml --lost-hosts m2.test,m3.test";
 
 #[test]
 fn one_failed_member_is_reported_by_how_it_fails() {
@@ -92,8 +93,10 @@ fn hosts_that_fail_over_ssh_count_against_the_quorum_only_with_a_stalled_member(
         &["etcdctl --endpoints m1 member remove 2", "etcdctl --endpoints m1 member remove 3"],
     );
     seen.fail(0, Stalled);
-    let diagnosis =
-        seen.assert_findings("no_quorum, host_unreachable m2, host_unreachable m3", &[REBUILD]);
+    let diagnosis = seen.assert_findings(
+        "no_quorum, host_unreachable m2, host_unreachable m3",
+        &[REBUILD_WITHOUT_OTHERS],
+    );
     assert_eq!(diagnosis.has_quorum, None);
 }
 
@@ -102,7 +105,10 @@ fn a_stalled_member_whose_peers_were_not_queried_reports_the_quorum() {
     let mut seen = Observations::healthy(3);
     seen.members.truncate(1);
     seen.fail(0, Stalled);
-    assert_eq!(seen.assert_findings("no_quorum", &[DOCTOR, DOCTOR, REBUILD]).has_quorum, None);
+    assert_eq!(
+        seen.assert_findings("no_quorum", &[DOCTOR, DOCTOR, REBUILD_WITHOUT_OTHERS]).has_quorum,
+        None
+    );
 }
 
 #[test]
