@@ -4,6 +4,7 @@ use super::{
     args::{ClusterArgs, PatienceArgs, ProgramArgs},
     backup::read_variables,
     confirm::confirm_by_name,
+    local_member::to_login,
     next_commands::NextCommands,
     progress_view::show_progress,
     sheet::is_unattended,
@@ -29,15 +30,40 @@ pub(super) enum Confirmation {
 pub(super) struct CommandLine<'a, S> {
     pub(super) context: &'a CommandContext,
     pub(super) cluster: &'a ClusterArgs,
-    pub(super) program: &'a ProgramArgs,
-    pub(super) patience: &'a PatienceArgs,
+    program: &'a ProgramArgs,
+    patience: &'a PatienceArgs,
     pub(super) next: &'a NextCommands,
     /// The user and the password for etcd.
-    pub(super) login: Option<(String, String)>,
+    login: Option<(String, String)>,
     pub(super) verbose: bool,
     pub(super) confirmation: Confirmation,
     pub(super) interrupt: Interrupt,
     pub(super) selection: S,
+}
+
+impl<'a, S> CommandLine<'a, S> {
+    /// A command that prompts, and does not watch for signals yet.
+    pub(super) fn new(
+        context: &'a CommandContext,
+        cluster: &'a ClusterArgs,
+        program: &'a ProgramArgs,
+        patience: &'a PatienceArgs,
+        next: &'a NextCommands,
+        selection: S,
+    ) -> Result<Self, Failure> {
+        Ok(Self {
+            context,
+            cluster,
+            program,
+            patience,
+            next,
+            login: to_login(&context.connection.connect_options()?),
+            verbose: false,
+            confirmation: Confirmation::Prompt,
+            interrupt: Interrupt::default(),
+            selection,
+        })
+    }
 }
 
 impl<S> Frontend for CommandLine<'_, S> {

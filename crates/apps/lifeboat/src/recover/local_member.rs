@@ -21,8 +21,6 @@ const STORE_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) struct LocalMember {
     pub(super) name: String,
     pub(super) found: DiscoveredCluster,
-    /// The user and the password from the command line.
-    pub(super) login: Option<(String, String)>,
     repository: RepositoryArgs,
 }
 
@@ -62,7 +60,7 @@ impl LocalMember {
             configured.and_then(ClusterSettings::recovery_repository).map(|it| it.to_string());
         let repository =
             RepositoryArgs { repo: repository.repo.clone().or(repo), ..repository.clone() };
-        Ok(Self { name, found, login: to_login(&options), repository })
+        Ok(Self { name, found, repository })
     }
 
     pub(super) async fn read_hints(&self, context: &CommandContext) -> Result<PeerHints, Failure> {

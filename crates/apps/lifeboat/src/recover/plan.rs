@@ -5,8 +5,7 @@ use super::{
     backup::BackupArgs,
     discover::DiscoverArgs,
     explain::explain,
-    frontend::{CommandLine, Confirmation},
-    local_member::to_login,
+    frontend::CommandLine,
     next_commands::NextCommands,
     platform::{parse_platform, print_selected},
     review::Layout,
@@ -16,7 +15,6 @@ use super::{
 };
 use crate::{
     context::CommandContext,
-    interrupt::Interrupt,
     report::{Exit, Failure},
     selection::{repeat_flags, selection},
     source_args::PointUse,
@@ -103,18 +101,10 @@ impl PlanArgs {
         let layout = if self.as_shell { Layout::Script } else { Layout::new(self.verbose) };
         let options = self.backup.to_options(&target.name);
         let queries_etcd = self.ask || must_query(&self.cluster, &options);
-        let frontend = CommandLine {
-            context,
-            cluster: &self.cluster,
-            program: &self.program,
-            patience: &self.patience,
-            next,
-            login: to_login(&context.connection.connect_options()?),
-            verbose: layout != Layout::Brief,
-            confirmation: Confirmation::Prompt,
-            interrupt: Interrupt::default(),
-            selection: Sources { target, discover: &self.discover, backup: self.backup },
-        };
+        let sources = Sources { target, discover: &self.discover, backup: self.backup };
+        let mut frontend =
+            CommandLine::new(context, &self.cluster, &self.program, &self.patience, next, sources)?;
+        frontend.verbose = layout != Layout::Brief;
         let mut recovery = Recovery { frontend, options: &options };
         let located = recovery.frontend.locate_for_dry_run()?;
         let proposed = recovery.plan(located, queries_etcd, None).map_err(explain)?;

@@ -80,7 +80,7 @@ impl ReplaceArgs {
     }
 
     pub(super) fn run(self, context: &CommandContext, next: &NextCommands) -> Result<(), Failure> {
-        let begun = Instant::now();
+        let started = Instant::now();
         let runs = self.cluster.runs.open_store()?;
         let (found, member, local) = match self.member.clone() {
             Some(member) => {
@@ -94,18 +94,14 @@ impl ReplaceArgs {
                 (local.found.clone(), local.name.clone(), Some(local))
             }
         };
-        let frontend = CommandLine {
-            context,
-            cluster: &self.cluster,
-            program: &self.program,
-            patience: &self.patience,
-            next,
-            login: local.as_ref().and_then(|local| local.login.clone()),
-            verbose: self.verbose,
-            confirmation: if self.yes { Confirmation::Given } else { Confirmation::Prompt },
-            interrupt: Interrupt::watch()?,
-            selection: local.filter(|_| found.spec.hosts.len() == 1),
-        };
+        let local = local.filter(|_| found.spec.hosts.len() == 1);
+        let mut frontend =
+            CommandLine::new(context, &self.cluster, &self.program, &self.patience, next, local)?;
+        frontend.verbose = self.verbose;
+        frontend.interrupt = Interrupt::watch()?;
+        if self.yes {
+            frontend.confirmation = Confirmation::Given;
+        }
         let options =
             ReplacementOptions { cluster: found, member, allows_healthy: self.even_though_healthy };
         let replacement = Replacement { frontend: &frontend, runs: &runs, options };
@@ -117,7 +113,7 @@ impl ReplaceArgs {
             let (plan, review) = replacement.plan().map_err(explain)?;
             return self.cluster.print_dry_run(&plan, &review, Layout::new(self.verbose));
         }
-        print_replacement(&replacement.run().map_err(explain)?, begun.elapsed(), next)
+        print_replacement(&replacement.run().map_err(explain)?, started.elapsed(), next)
     }
 }
 

@@ -7,7 +7,6 @@ use super::{
     discover::DiscoverArgs,
     explain::explain,
     frontend::{CommandLine, Confirmation},
-    local_member::to_login,
     next_commands::NextCommands,
     plan::{must_query, print_with_next},
     platform::print_selected,
@@ -107,7 +106,7 @@ impl RunArgs {
         context: &CommandContext,
         next: &NextCommands,
     ) -> Result<(), Failure> {
-        let begun = Instant::now();
+        let started = Instant::now();
         self.backup.take_operand(&mut self.cluster)?;
         if let Some(platform) = self.sheet.platform {
             print_selected(context, platform, &self.discover, &self.backup)?;
@@ -136,22 +135,14 @@ impl RunArgs {
             health_timeout,
             ..self.backup.to_options(&target.name)
         };
-        let confirmation = match (self.yes && !self.dry_run, self.sheet.sheet) {
+        let sources = Sources { target, discover: &self.discover, backup: self.backup };
+        let mut frontend =
+            CommandLine::new(context, &self.cluster, &self.program, &self.patience, next, sources)?;
+        frontend.verbose = self.verbose;
+        frontend.confirmation = match (self.yes && !self.dry_run, self.sheet.sheet) {
             (true, _) => Confirmation::Given,
             (false, true) => Confirmation::Sheet,
             (false, false) => Confirmation::Prompt,
-        };
-        let frontend = CommandLine {
-            context,
-            cluster: &self.cluster,
-            program: &self.program,
-            patience: &self.patience,
-            next,
-            login: to_login(&context.connection.connect_options()?),
-            verbose: self.verbose,
-            confirmation,
-            interrupt: Interrupt::default(),
-            selection: Sources { target, discover: &self.discover, backup: self.backup },
         };
         let mut recovery = Recovery { frontend, options: &options };
         if self.program.check.is_requested() {
@@ -161,8 +152,8 @@ impl RunArgs {
         if options.files_only {
             backup.usage = Some(PointUse::Consult);
         } else if !options.has_member {
-            let (config, name) = (backup.repository.config.as_deref(), options.cluster.parse());
-            backup.live = query_live_state(context, config, name.ok().as_ref())?;
+            let config = backup.repository.config.as_deref();
+            backup.live = query_live_state(context, config, options.cluster.parse().ok().as_ref())?;
         }
         let runs = self.cluster.runs.open_store()?;
         if let Some((plan, RunState::Unfinished)) = runs.newest_run(&options.cluster)? {
@@ -173,7 +164,7 @@ impl RunArgs {
         }
         recovery.frontend.interrupt = Interrupt::watch()?;
         let finished = recovery.run(&runs).map_err(explain)?;
-        print_recovery(&finished, begun.elapsed(), next, &recovery.frontend.interrupt)
+        print_recovery(&finished, started.elapsed(), next, &recovery.frontend.interrupt)
     }
 }
 
@@ -181,7 +172,8 @@ type RunCommand<'a> = Recovery<'a, CommandLine<'a, Sources<'a>>>;
 
 /// Prints the plan of the unfinished run, or else a new one.
 fn print_plan(mut recovery: RunCommand<'_>, runs: &RunStore) -> Result<(), Failure> {
-    let (cluster, layout) = (recovery.frontend.cluster, Layout::new(recovery.frontend.verbose));
+    let cluster = recovery.frontend.cluster;
+    let layout = Layout::new(recovery.frontend.verbose);
     let outdated = match recovery.find_start(runs).map_err(explain)? {
         Start::New { outdated } => outdated,
         Start::Resume(plan) => {

@@ -70,7 +70,8 @@ pub(crate) fn find_repeats(db: &bolt::Db<'_>, now: Timestamp) -> Repeats {
             latest.insert((kind, key), value);
         }
     }
-    let (mut lines, mut encrypted, mut has_jobs) = (Vec::new(), 0, false);
+    let (mut lines, mut encrypted) = (Vec::new(), 0);
+    let mut has_jobs = false;
     for (number, (_, kind, title)) in KINDS.into_iter().enumerate() {
         let mut names = Vec::new();
         for (_, value) in latest.iter().filter(|((it, _), _)| *it == number) {

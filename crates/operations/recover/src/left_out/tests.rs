@@ -79,7 +79,8 @@ fn silent_hosts_are_named_if_they_could_form_a_quorum() {
     ] {
         let list_addresses = |hosts| members(hosts, 0).iter().flat_map(addresses).collect();
         let probe = |host: char| {
-            let (is_open, is_refused) = (open.contains(host), refusing.contains(host));
+            let is_open = open.contains(host);
+            let is_refused = refusing.contains(host);
             (format!("{host}:2380"), Probe { is_open, is_refused, ..Probe::default() })
         };
         let found = LeftOut {

@@ -74,13 +74,14 @@ impl<F: RecoveryFrontend> Recovery<'_, F> {
         run: &RecoveryRun<'_>,
         source: Option<BackupSource>,
     ) -> Outcome<BuiltData, F> {
-        let (frontend, RecoveryRun { plan, journal, fleet }) = (&self.frontend, *run);
+        let frontend = &self.frontend;
+        let RecoveryRun { plan, journal, fleet } = *run;
         let mut source = match (&plan.rescue, source) {
             (Some(rescue), _) => self.fetch_member_data(run, &rescue.member)?,
             (None, Some(source)) => source,
             (None, None) => frontend.find_planned_backup(plan).map_err(RecoveryError::Frontend)?,
         };
-        let begun = Instant::now();
+        let started = Instant::now();
         let point = wait(frontend, source.take_fetched(journal.folder()))?;
         wait(frontend, point.warn_of_key_dependencies().map(Ok::<_, RunError>))?;
         let progress = frontend.watch_build();
@@ -89,14 +90,15 @@ impl<F: RecoveryFrontend> Recovery<'_, F> {
         let built =
             build_member_data(plan, point, &journal.build_dir(), hash, progress, &is_interrupted)?;
         built.store(journal)?;
-        journal.record_preparation("build", begun.elapsed());
+        journal.record_preparation("build", started.elapsed());
         self.remark(&describe_built_data(&built));
         Ok(built)
     }
 
     /// Fetches the member's data to this machine.
     fn fetch_member_data(&self, run: &RecoveryRun<'_>, member: &str) -> Outcome<BackupSource, F> {
-        let (frontend, reader) = (&self.frontend, self.frontend.reader());
+        let frontend = &self.frontend;
+        let reader = frontend.reader();
         let bases = frontend.supply_bases(run.plan, run.journal.folder());
         let on_state = |state: &_| frontend.report(OperationEvent::MemberState(state));
         let (fetched, losses) = wait(frontend, async {

@@ -219,7 +219,7 @@ impl<F: RecoveryFrontend> Recovery<'_, F> {
     /// Inspects the cluster, plans a run, has it confirmed, and stores it.
     fn begin(&mut self, runs: &RunStore, outdated: Option<&str>) -> Outcome<OpenRun, F> {
         let mut located = self.frontend.locate(runs.folder()).map_err(RecoveryError::Frontend)?;
-        let begun = Instant::now();
+        let started = Instant::now();
         let mut hold = None;
         if let Some(source) = located.source.as_mut().filter(|_| !self.options.has_member) {
             hold = source.point.in_repository().and_then(HeldPoint::hold);
@@ -229,7 +229,7 @@ impl<F: RecoveryFrontend> Recovery<'_, F> {
             }
         }
         let proposed = self.propose(located, Purpose::Run { runs }, outdated)?;
-        let surveyed_in = begun.elapsed();
+        let surveyed_in = started.elapsed();
         let frontend = &self.frontend;
         frontend.show_plan(&proposed.plan, &proposed.review).map_err(RecoveryError::Frontend)?;
         proposed.check_losses()?;

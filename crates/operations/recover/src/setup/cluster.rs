@@ -514,7 +514,8 @@ async fn visit_all(
 ) -> Result<Vec<HostReport>, DiscoveryError> {
     let overlay = FileOverlay::default();
     let reports = join_all(remotes.iter().map(|remote| visit_host(remote, &overlay))).await;
-    let (mut causes, mut silent, mut reachable) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut causes, mut reachable) = (Vec::new(), Vec::new());
+    let mut silent = Vec::new();
     for report in &reports {
         match report.findings.first() {
             Some(Finding::Unreachable { why, .. }) => {
