@@ -192,6 +192,13 @@ impl<F: RecoveryFrontend> Proposal<'_, F> {
             {
                 return Ok(());
             }
+            // The temporary directory may be too small, which the run does not use.
+            Err(RecoveryError::Source(error)) if !matches!(self.purpose, Purpose::Run { .. }) => {
+                let cause = etcd_live::one_line(&error);
+                let text = format!("cannot compare the members with the backup: {cause}");
+                self.frontend.report(OperationEvent::Warning(&text));
+                return Ok(());
+            }
             point => point?,
         };
         let sample = WriteSample::of(&point.snapshot.db()).expect("its records were checked");
