@@ -1,6 +1,6 @@
-//! Outages that a seed combines: the state of each member, the age of the backups, and the host on
-//! which doctor runs. Every printed command must succeed, and the cluster must end with every write
-//! that any member or the repository had.
+//! Outages that a seed combines: the state of each member, the age of the backups, a password,
+//! new addresses, and the host on which doctor runs. Every printed command must succeed, and the
+//! cluster must end with every write that any member or repository had.
 //!
 //! `CURE_SEEDS=7` or `CURE_SEEDS=1..101` selects other seeds.
 
@@ -11,6 +11,10 @@ use std::collections::BTreeSet;
 use testbed::{Client, Etcd, EtcdOnHosts, Host, Hosts, Security, sample_or_exhaustive, until};
 
 const REPOSITORY: &str = "--repo /mnt/backups/etcd --cluster c";
+const SECOND_REPOSITORY: &str = "--repo /mnt/backups/second --cluster c";
+/// Has both repositories.
+const CONFIG_FILE: &str = "/srv/config.yaml";
+const PASSWORD: &str = "sesame";
 /// The keys `write/1` and up are written in this order, before the outage.
 const WRITES: u64 = 3;
 /// How often a user may have to return to doctor.
@@ -35,6 +39,11 @@ struct Outage {
     members: Vec<State>,
     /// The last write in the repository, if there is one.
     backup: Option<u64>,
+    /// The same for a second repository.
+    second_backup: Option<u64>,
+    has_password: bool,
+    /// Whether the settings have other peer URLs than the data and the backups.
+    has_moved: bool,
     /// The index of the host on which the user starts.
     first_host: usize,
 }
@@ -73,7 +82,13 @@ impl Outage {
             let mut pick = |count: usize| usize::try_from(random.below(count as u64)).unwrap();
             let members = Vec::from_iter((0..size).map(|_| STATES[pick(STATES.len())]));
             let backup = [None, Some(2), Some(WRITES)][pick(3)];
-            let outage = Self { members, backup, first_host: pick(size) };
+            let first_host = pick(size);
+            let second_backup = backup.and([None, Some(1), Some(WRITES)][pick(3)]);
+            let has_password = pick(2) == 1;
+            // A member that still runs cannot have moved.
+            let has_moved = pick(2) == 1 && !members.contains(&Running);
+            let outage =
+                Self { members, backup, second_backup, has_password, has_moved, first_host };
             let count = |state| outage.members.iter().filter(|member| **member == state).count();
             // The later writes need two members.
             if count(Stale) < 2
@@ -86,9 +101,22 @@ impl Outage {
         }
     }
 
-    /// The last write that a member or the repository still has.
+    /// The last write that a member or a repository still has.
     fn last_write(&self) -> u64 {
-        self.members.iter().map(|state| state.last_write()).chain(self.backup).max().unwrap()
+        let backups = self.backup.into_iter().chain(self.second_backup);
+        self.members.iter().map(|state| state.last_write()).chain(backups).max().unwrap()
+    }
+
+    fn login(&self) -> String {
+        if self.has_password { format!("--user root:{PASSWORD}") } else { String::new() }
+    }
+
+    fn doctor_flags(&self) -> String {
+        match (self.backup, self.second_backup) {
+            (None, _) => self.login(),
+            (_, None) => format!("{REPOSITORY} {}", self.login()),
+            _ => format!("--config {CONFIG_FILE} {}", self.login()),
+        }
     }
 
     fn create(&self, hosts: &Hosts, client: &Client) {
@@ -98,27 +126,38 @@ impl Outage {
         };
         let is_writer = |state: &State| *state != State::Stale || self.members.len() == 1;
         let writer = self.members.iter().position(is_writer).unwrap();
+        let login = self.login();
         for write in 1..=WRITES {
-            let script = format!("at {} put write/{write} kept", writer + 1);
+            let script = format!("at {} {login} put write/{write} kept", writer + 1);
             run_script(&hosts[writer], &script).ok();
             for (index, state) in self.members.iter().enumerate() {
                 // A linearizable read returns once this member has the write.
                 if write == 1 || is_writer(state) {
-                    run_script(&hosts[writer], &format!("at {} get write/1", index + 1)).ok();
+                    run_script(&hosts[writer], &format!("at {} {login} get write/1", index + 1))
+                        .ok();
                 }
             }
             for host in with_state(State::Stale).filter(|_| write == 1) {
                 let copy = if hosts.len() == 1 { "cp -a $data /old; start" } else { "" };
                 run_script(host, &format!("stop; {copy}")).ok();
             }
-            if self.backup == Some(write) {
-                let endpoint = &client.endpoints[writer];
-                hosts[writer].ssh(&format!("lifeboat backup {REPOSITORY} --endpoints {endpoint}"));
+            let backups = [(REPOSITORY, self.backup), (SECOND_REPOSITORY, self.second_backup)];
+            for (repository, _) in backups.iter().filter(|(_, last)| *last == Some(write)) {
+                let source = format!("--endpoints {} {login}", client.endpoints[writer]);
+                hosts[writer].ssh(&format!("lifeboat backup {repository} {source}"));
             }
         }
-        for (host, state) in hosts.iter().zip(&self.members) {
+        for ((host, state), endpoint) in hosts.iter().zip(&self.members).zip(&client.endpoints) {
             let stop = if *state == State::Running { "" } else { "stop; " };
             run_script(host, &format!("{stop}{}", state.script())).ok();
+            if self.has_moved {
+                host.ssh("sed -i 's/:2380/:2390/g' /etc/default/etcd");
+            }
+            let config = format!(
+                "repositories: [{{name: a, url: /mnt/backups/etcd}}, {{name: b, url: /mnt/backups/second}}]\n\
+                 clusters: [{{name: c, endpoints: ['{endpoint}'], repositories: [a, b], schedule: '@hourly'}}]\n"
+            );
+            host.write(CONFIG_FILE, config);
         }
         with_state(State::Gone).for_each(Host::cut_power);
         with_state(State::Restarted).for_each(|host| drop(run_script(host, "start").ok()));
@@ -147,8 +186,8 @@ impl User<'_> {
 
     /// Returns the cure of each fault that doctor finds on the host.
     fn run_doctor(&self, host: usize) -> Vec<Vec<Value>> {
-        let repository = if self.outage.backup.is_some() { REPOSITORY } else { "" };
-        let run = self.hosts[host].try_ssh(&format!("lifeboat doctor {repository} -w json"));
+        let flags = self.outage.doctor_flags();
+        let run = self.hosts[host].try_ssh(&format!("lifeboat doctor {flags} -w json"));
         eprintln!("doctor on h{}: {}", host + 1, run.stdout);
         let report = run.json();
         let findings = report["findings"].as_array().unwrap().iter();
@@ -197,6 +236,7 @@ impl User<'_> {
         let is_whole_condition = !condition.contains("obstacle") && !condition.contains("prefer");
         is_whole_condition
             && (condition.contains("gone for good or")
+                || condition.contains("no revision above")
                 || condition == "no member has the lost data"
                 || condition.starts_with("its host is gone") && states.contains(&State::Gone)
                 || names(&|state| state == State::Gone, "is lost too")
@@ -221,7 +261,9 @@ impl User<'_> {
     fn run(&mut self, here: usize, steps: &[Value]) {
         for (host, command) in self.list_commands(here, steps) {
             eprintln!("on h{}: {command}", host + 1);
-            run_printed(&self.hosts[host], &command);
+            // A user would type the password at the prompt.
+            let typed = command.replace("--user root", &self.outage.login());
+            run_printed(&self.hosts[host], &typed);
             self.done.insert((host, command));
         }
     }
@@ -231,7 +273,10 @@ fn cure_outage(seed: u64) {
     let outage = Outage::of_seed(seed);
     eprintln!("seed {seed}: {outage:?}");
     let hosts = Hosts::builder().with_share().start(outage.members.len().try_into().unwrap());
-    let builder = EtcdOnHosts::builder(Etcd::V3_6).data_dir("/var/lib/etcd/data");
+    let mut builder = EtcdOnHosts::builder(Etcd::V3_6).data_dir("/var/lib/etcd/data");
+    if outage.has_password {
+        builder = builder.auth(PASSWORD);
+    }
     let cluster = builder.security(Security::Plain).start(&hosts);
     hosts.iter().for_each(|host| prepare(&hosts, host, &cluster, Security::Plain));
     let client = cluster.client();
