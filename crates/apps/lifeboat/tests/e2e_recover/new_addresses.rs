@@ -122,31 +122,48 @@ fn rehearsal_starts_no_backups() {
         assert!(!spare.is_active("lifeboat"));
         run.stderr_has(&["resuming run", &format!("backups were not started, because {reason}")])
     };
-    let roll_back = "lifeboat recover rollback --yes && systemctl is-enabled lifeboat";
     rehearse("--original-is-lost", "the original cluster still writes", 6);
     production.ssh("lifeboat backup --wait 5m && lifeboat status");
-    spare.ssh(roll_back);
+    spare.ssh("lifeboat recover rollback --yes && systemctl is-enabled lifeboat");
 
-    // Without a capture, the repository does not show that the original is in service.
-    production.ssh("systemctl stop lifeboat");
-    rehearse("", "nobody has confirmed that the original cluster is lost", 6);
-    spare.ssh(roll_back);
-    let answer = |answer: &str| {
-        let sheet = "script -qec 'sh sheet --replaces m1' /dev/null";
-        site.run_on(spare, &format!("printf '{answer}\\nprod\\n' | {sheet}")).ok().stdout
-    };
-    assert!(answer("no").contains("because this is a rehearsal"));
-    spare.ssh(roll_back);
-
-    production.ssh("systemctl stop etcd");
-    assert!(answer("yes").contains("Protected: prod"));
-    spare.ssh("grep -rl AGE-SECRET /etc/lifeboat");
-    site.run_on(spare, roll_back).ok();
-    let secrets = format!("-e AGE-SECRET -e {}", Identity::Admin.secret());
-    assert_eq!(spare.try_ssh(&format!("grep -rl {secrets} /etc/lifeboat")).stdout, "");
+    production.ssh("systemctl stop lifeboat etcd");
     let report = rehearse("--no-backups", "--no-backups was passed", 0).stderr;
     let (_, init) = report.split_once("with the store's credentials: ").expect(&report);
     assert!(init.contains("AWS_ENDPOINT_URL_S3='http://"), "{init}");
     site.run_on(spare, &format!("{} --yes", init.lines().next().unwrap())).ok();
     spare.ssh("systemctl is-enabled lifeboat && systemctl is-active lifeboat");
+}
+
+#[test]
+fn new_host_takes_backups_only_if_the_user_says_that_the_original_is_lost() {
+    let hosts = Hosts::start(1);
+    let cluster = EtcdOnHosts::builder(Etcd::V3_6).security(Security::Plain).start(&hosts);
+    cluster.client().put("key", "first");
+    let mut site = Site::protect(hosts, "");
+    install(site.hosts.add());
+    let new = &site.hosts[1];
+    site.hosts[0].cut_power();
+    let roll_back = || site.run_on(new, "lifeboat recover rollback --yes").ok();
+    let answer = |answer: &str| {
+        let sheet = "script -qec 'sh sheet --replaces m1' /dev/null";
+        site.run_on(new, &format!("printf '{answer}\\nprod\\n' | {sheet}")).ok().stdout
+    };
+    let list_secrets = || {
+        let patterns = format!("-e AGE-SECRET -e {}", Identity::Admin.secret());
+        new.try_ssh(&format!("grep -rl {patterns} /etc/lifeboat")).stdout
+    };
+
+    let unasked = site.run_on(new, "sh sheet --replaces m1").code_is(6);
+    unasked.stderr_has(&["nobody has confirmed that the original cluster is lost"]);
+    assert!(!new.is_active("lifeboat"));
+    roll_back();
+
+    assert!(answer("no").contains("because this is a rehearsal"));
+    assert!(!new.is_active("lifeboat"));
+    roll_back();
+
+    assert!(answer("yes").contains("Protected: prod"));
+    assert_eq!(list_secrets().lines().count(), 2);
+    roll_back();
+    assert_eq!(list_secrets(), "");
 }
