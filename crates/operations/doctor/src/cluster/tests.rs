@@ -16,7 +16,7 @@ fn raise_alarm(seen: &mut Observations, alarm: &str) {
 }
 
 const DOCTOR: &str = "lifeboat doctor";
-const REBUILD_ALONE: &str = "lifeboat recover run --discover m1.test --lost-hosts m2.test,m3.test";
+const REBUILD_ALONE: &str = "lifeboat recover run --discover m1.test";
 const REBUILD_WITHOUT_OTHERS: &str = "lifeboat recover run c.yaml --lost-hosts m2.test,m3.test";
 
 #[test]
@@ -72,7 +72,7 @@ fn rebuild_without_unreached_members_is_only_an_alternative() {
         }
         let diagnosis = seen.assert_findings(
             "no_quorum, member_down m2, member_down m3",
-            &[DOCTOR, DOCTOR, REBUILD_ALONE],
+            &[DOCTOR, DOCTOR, &format!("{REBUILD_ALONE} --lost-hosts m2.test,m3.test")],
         );
         let [cause, rest @ ..] = &diagnosis.findings[..] else { panic!() };
         assert!(cause.cure[2].only_if.as_ref().unwrap().contains("m2, m3 are each gone for good"));
