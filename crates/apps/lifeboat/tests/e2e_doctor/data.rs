@@ -131,7 +131,7 @@ fn a_cluster_with_an_emptied_majority_is_rebuilt_from_the_survivor() {
         scene.diagnose("m3", "member_emptied");
         let finding = scene.diagnose("c.yaml", "member_emptied");
         let rebuild = finding["cure"][1].to_string();
-        assert!(rebuild.contains("--from-member newest"), "{finding}");
+        assert_eq!(finding["cure"][1]["command"], "lifeboat recover run c.yaml");
         assert!(rebuild.contains("had not yet reached m1"), "{finding}");
         cure(&scene, &finding);
     });

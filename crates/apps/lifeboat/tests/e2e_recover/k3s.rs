@@ -95,8 +95,8 @@ fn k3s_offers_and_restores_the_data_of_a_survivor() {
     site.hosts[0].ssh("systemctl stop k3s && rm -r /var/lib/rancher/k3s/server/db");
     let hosts = format!("--discover {},{}", site.hosts[0].address(), site.hosts[2].address());
     let plan = site.recover(&format!("{hosts} --dry-run")).ok();
-    assert!(plan.stdout.contains("--from-member h3"), "{plan}");
-    let run = site.recover(&format!("{hosts} --from-member h3")).ok();
+    assert!(plan.stdout.contains("From      h3's data"), "{plan}");
+    let run = site.recover(&hosts).ok();
     assert!(run.stdout.contains("2 members healthy"), "{run}");
     assert_eq!(read_key(&cluster, 0), "later\n");
 }
