@@ -46,7 +46,7 @@ pub struct Alternatives {
 pub struct Alternative {
     /// Names it, as in "m1's data".
     pub title: String,
-    /// Its revision, its age and its damage.
+    /// Its revision, its age, its key count and its damage.
     pub details: String,
     /// The member, unless it is the backup.
     pub member: Option<String>,
@@ -147,10 +147,20 @@ impl Source<'_> {
         }
     }
 
+    /// The keys in the database, without those of a WAL or of history that was not counted.
+    fn count_keys(self) -> Option<u64> {
+        match self {
+            Self::Backup(ChosenBackup { baseline: Some(baseline), .. }) => Some(baseline.keys),
+            Self::Backup(backup) => Some(backup.evidence.as_ref()?.keys),
+            Self::Member(data) => Some(data.held.evidence.as_ref()?.keys),
+        }
+    }
+
     fn describe(self) -> Alternative {
         let details = |revision: Option<Revision>, time: Option<jiff::Timestamp>| {
             let time = time.map(|time| format!(", as of {time:.0}")).unwrap_or_default();
-            format!("revision {}{time}", revision.unwrap_or_default())
+            let keys = self.count_keys().map(|keys| format!(", keys: {keys}")).unwrap_or_default();
+            format!("revision {}{time}{keys}", revision.unwrap_or_default())
         };
         match self {
             Self::Backup(backup) => Alternative {
@@ -201,7 +211,7 @@ fn contains_member(data: &SurvivingData, other: &SurvivingData) -> bool {
     }
 }
 
-fn have_forked(one: &DataDirContents, other: &DataDirContents) -> bool {
+pub(crate) fn have_forked(one: &DataDirContents, other: &DataDirContents) -> bool {
     let evidence = one.evidence.as_ref().zip(other.evidence.as_ref());
     evidence.is_some_and(|(one, other)| one.find_conflict(other).is_some())
         || lacks_quorum_of(&one.members, &other.members)

@@ -4,6 +4,7 @@
 //! is not used, as a copy has a date of its own.
 
 use crate::{
+    choice::have_forked,
     plan::{ChosenBackup, RecoveryPlan},
     rescue::{RescueSource, SurvivingData, most_recent_data},
     text::count_revisions,
@@ -240,6 +241,8 @@ fn has_intact_majority(plan: &RecoveryPlan, best: &SurvivingData) -> bool {
     // The old cluster may have had members that the plan omits.
     peers.count() >= plan.quorum().max(best.held.members.len() / 2 + 1)
         && best.held.revision > Some(Revision::FIRST)
+        && !best.held.lacks_stored_write
+        && !plan.survivors.iter().any(|other| have_forked(&best.held, &other.held))
         && find_backup(plan).is_none_or(|backup| {
             !backup.precedes_loss
                 && best.held.greatest_revision() >= backup.revision
@@ -369,7 +372,7 @@ fn describe_chosen_member(
     }
     if lines.is_empty() && best.compare_recency(chosen).is_gt() {
         lines.push(format!(
-            "Recommended: {0}'s data, which is more recent than {label}'s: --from-member {0}",
+            "{}'s data seems more recent than {label}'s; without --from-member, the run compares them",
             best.label
         ));
     }
@@ -493,7 +496,12 @@ What there is to restore from (*: used by this plan)
         let places: Vec<_> = steps.iter().map(|step| text.find(step).expect(step)).collect();
         assert!(places.is_sorted(), "{places:?}\n{text}");
         plan.rescue.as_mut().unwrap().member = "m3".to_owned();
-        says(&plan, &["Recommended: m2's data, which is more recent than m3's: --from-member m2"]);
+        says(
+            &plan,
+            &[
+                "m2's data seems more recent than m3's; without --from-member, the run compares them",
+            ],
+        );
     }
 
     #[test]

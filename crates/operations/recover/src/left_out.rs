@@ -116,6 +116,15 @@ impl LeftOut {
         members.filter_map(|member| host_of_url(&member.peer_urls[0])).collect()
     }
 
+    /// The old hosts of replaced members that are still up. Their disks may have later data.
+    pub(crate) fn list_replaced_hosts_that_are_up(&self, unrelated: &[String]) -> BTreeSet<String> {
+        let members = self.lists.iter().flat_map(|list| self.select(&list.members));
+        let replaced =
+            members.filter(|member| self.is_replaced(member) && !is_on(member, unrelated));
+        let up = replaced.filter(|member| self.probe(member).is_some_and(|probe| probe.is_refused));
+        up.filter_map(|member| host_of_url(&member.peer_urls[0])).collect()
+    }
+
     fn list_risks(&self, unrelated: &[String]) -> Vec<(SplitRisk, MemberList)> {
         let live = self.probes.values().filter_map(|probe| self.judge_live(probe, unrelated));
         let recorded = self.lists.iter().filter_map(|list| self.judge_recorded(list, unrelated));

@@ -110,7 +110,7 @@ pub enum Refusal {
     /// The members that the plan leaves out do not respond, and the user has not declared them lost.
     #[error(
         "the recovery leaves out the members on {}, which do not respond; they may have later data, \
-         and could form a second cluster",
+         or could form a second cluster",
         .0.join(", ")
     )]
     SilentHosts(Vec<String>),
@@ -347,7 +347,10 @@ impl Review {
         if is_elsewhere && request.original == Some(Original::InService) {
             return;
         }
-        let silent = found.list_silent_hosts(&request.unrelated_hosts);
+        let mut silent = found.list_silent_hosts(&request.unrelated_hosts);
+        if plan.wants_latest() {
+            silent.extend(found.list_replaced_hosts_that_are_up(&request.unrelated_hosts));
+        }
         if silent.iter().any(|host| !request.lost_hosts.contains(host)) {
             self.refusals.push(Refusal::SilentHosts(Vec::from_iter(silent)));
         }

@@ -88,17 +88,20 @@ impl ClusterArgs {
     }
 
     fn suggest_for_silent_hosts(&self, plan: &RecoveryPlan, silent: &[String]) -> String {
-        let include = if self.spec.is_some() || plan.setups.values().any(HostSetup::is_replacement)
-        {
-            "add them to --discover or the cluster file".to_owned()
+        let is_moved = plan.setups.values().any(HostSetup::is_replacement);
+        let include = if self.spec.is_some() {
+            "add them to the cluster file".to_owned()
+        } else if is_moved {
+            "add them to --discover, and remove their members from --replaces".to_owned()
         } else {
             let all = plan.spec.hosts.iter().map(|host| &host.host).chain(silent).cloned();
             let all = Vec::from_iter(all.collect::<BTreeSet<_>>()).join(",");
             format!("`{} --discover {}`", repeat_run(), quote(&all))
         };
+        let rehearse = if is_moved { "\nhelp: for a rehearsal, pass --no-backups" } else { "" };
         format!(
             "if SSH reaches them, compare and recover them too: {include}\nhelp: if they are lost, or \
-             etcd stays stopped there until you replace them: `{}{} --lost-hosts {}`",
+             etcd stays stopped there until you replace them: `{}{} --lost-hosts {}`{rehearse}",
             write_run_command(self, plan, &["lost-hosts"]),
             repeat_flags::<RunArgs>(|flag| ["allow-healthy", "dry-run"].contains(&flag)),
             quote(&silent.join(",")),

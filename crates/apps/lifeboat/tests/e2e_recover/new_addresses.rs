@@ -122,7 +122,8 @@ fn rehearsal_starts_no_backups() {
         assert!(!spare.is_active("lifeboat"));
         run.stderr_has(&["resuming run", &format!("backups were not started, because {reason}")])
     };
-    rehearse("--original-is-lost", "the original cluster still writes", 6);
+    let lost = format!("--original-is-lost --lost-hosts {}", production.address());
+    rehearse(&lost, "the original cluster still writes", 6);
     production.ssh("lifeboat backup --wait 5m && lifeboat status");
     spare.ssh("lifeboat recover rollback --yes && systemctl is-enabled lifeboat");
 
@@ -142,6 +143,12 @@ fn new_host_takes_backups_only_if_the_user_says_that_the_original_is_lost() {
     let mut site = Site::protect(hosts, "");
     install(site.hosts.add());
     let new = &site.hosts[1];
+    site.hosts[0].ssh("systemctl stop etcd");
+    let asked = site.run_on(new, "sh sheet --replaces m1 --original-is-lost").code_is(5);
+    asked.stderr_has(&[
+        "they may have later data",
+        &format!("--lost-hosts {}", site.hosts[0].address()),
+    ]);
     site.hosts[0].cut_power();
     let roll_back = || site.run_on(new, "lifeboat recover rollback --yes").ok();
     let answer = |answer: &str| {

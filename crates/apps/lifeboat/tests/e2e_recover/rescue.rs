@@ -175,7 +175,8 @@ fn of_two_stopped_members_of_3_4_the_newer_one_is_taken_however_often_the_run_is
     scene.lose_with_data(0);
 
     let plan = Run::of(&mut scene.recover("plan", ["--from-member", "m3"])).ok();
-    let advice = "Recommended: m2's data, which is more recent than m3's: --from-member m2";
+    let advice =
+        "m2's data seems more recent than m3's; without --from-member, the run compares them";
     assert!(plan.stdout.contains(advice), "{plan}");
     assert!(plan.stdout.contains("A majority of the members still have their data"), "{plan}");
     let unknown = Run::of(&mut scene.recover("plan", ["--from-member", "m1"])).code_is(1);
