@@ -82,6 +82,13 @@ pub(crate) fn choose_source(
     // fastest. A member that has never had a write, or whose files show no revision, has no data.
     let has_data = |data: &&SurvivingData| data.held.greatest_revision() > Some(Revision::FIRST);
     let mut members = Vec::from_iter(plan.survivors.iter().filter(has_data));
+    // Whoever replaces a cluster that has started empty has no use for its stopped members either.
+    if let Some(stored) = backup.filter(|_| may_discard).map(ChosenBackup::lineage) {
+        members.retain(|data| {
+            data.held.lineage().relation_to(&stored) != LineageRelation::OtherCluster
+                || data.held.greatest_revision() >= stored.revision
+        });
+    }
     members.sort_by_key(|data| data.held.damaged);
     let sources =
         backup.map(Source::Backup).into_iter().chain(members.into_iter().map(Source::Member));

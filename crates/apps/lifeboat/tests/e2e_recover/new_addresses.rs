@@ -26,7 +26,7 @@ fn new_host_takes_the_place_of_the_only_member() {
     new.write("/etc/etcd/pki/server-key.pem", std::fs::read(key).unwrap());
     site.run_on(new, &command).code_is(5).stderr_has(&["would split the cluster"]);
 
-    old.cut_power();
+    old.lose();
     let run = site.run_on(new, "sh sheet --replaces m1 --original-is-lost -v").code_is(6);
     assert!(run.stdout.ends_with("Protected: prod\n"), "{run}");
     run.stderr_has(&["keeps its own /etc/etcd/pki/server.pem", "restart and unseal Vault"]);
@@ -50,7 +50,7 @@ fn new_hosts_join_a_survivor_over_ssh() {
     cluster.client().put("key", "first");
     let mut site = Site::protect(hosts, "");
     for lost in 0..2 {
-        site.hosts[lost].cut_power();
+        site.hosts[lost].lose();
         install(site.hosts.add());
     }
     site.recover("--replaces m9=h4").code_is(1).stderr_has(&["name one of: ", "m3"]);
@@ -85,7 +85,7 @@ fn old_host_is_found_although_its_name_leads_to_the_new_one() {
 
     let leaves_out = format!("leaves out http://{}:2380", old.address());
     site.run_on(new, "sh sheet --replaces m1").code_is(5).stderr_has(&[&leaves_out, "would split"]);
-    old.cut_power();
+    old.lose();
     site.run_on(new, "sh sheet --replaces m1 --original-is-lost -v")
         .ok()
         .stderr_has(&["m1=http://etcd.test:2380"]);
@@ -149,7 +149,7 @@ fn new_host_takes_backups_only_if_the_user_says_that_the_original_is_lost() {
         "they may have later data",
         &format!("--lost-hosts {}", site.hosts[0].address()),
     ]);
-    site.hosts[0].cut_power();
+    site.hosts[0].lose();
     let roll_back = || site.run_on(new, "lifeboat recover rollback --yes").ok();
     let answer = |answer: &str| {
         let sheet = "script -qec 'sh sheet --replaces m1' /dev/null";

@@ -75,7 +75,7 @@ impl Observations {
         let others = members.iter().copied().filter(|member| is_other(member));
         let left_out = Vec::from_iter(others.chain(lost.iter().copied()));
         let may_have_quorum = left_out.len() * 2 > members.len() + lost.len();
-        let silent = self.list_hosts(&left_out);
+        let silent = self.list_left_out_hosts(&left_out);
         let silent = silent.filter(|_| may_have_quorum && command.verb == Verb::Recover);
         let command = command.and(silent.iter().flat_map(|hosts| ["--lost-hosts", hosts]));
         let host = first.and_then(MemberFacts::name_other_host);
@@ -104,20 +104,28 @@ impl Observations {
 
     /// The hosts of these members for `--discover`, if any is known.
     fn list_hosts(&self, members: &[&MemberFacts]) -> Option<String> {
-        let host = |member: &&MemberFacts| {
-            let own = member.local.iter().flat_map(|local| &local.peer_urls);
-            let listed = self.listed_members().iter().filter(|it| it.name == member.etcd_name());
-            let listed = listed.flat_map(|it| it.peer_urls.iter().chain(&it.client_urls));
-            let endpoint =
-                member.live.as_ref().map(|it| format!("http://{}", address(&it.endpoint)));
-            let mut urls = own.chain(listed).chain(&endpoint);
-            let remote = urls.clone().find_map(|url| remote_host_of_url(url));
-            remote
-                .or_else(|| host_of_url(urls.next_back()?))
-                .or_else(|| self.find_former_host(&member.name))
+        join_hosts(members.iter().filter_map(|member| self.find_host(member)))
+    }
+
+    /// The same for `--lost-hosts`. A member that has moved has another host in the settings than
+    /// in the member list.
+    fn list_left_out_hosts(&self, members: &[&MemberFacts]) -> Option<String> {
+        let find = |member: &&MemberFacts| {
+            self.find_host(member).into_iter().chain(self.find_former_host(member.etcd_name()))
         };
-        let hosts = Vec::from_iter(members.iter().filter_map(host).collect::<BTreeSet<_>>());
-        (!hosts.is_empty()).then(|| hosts.join(","))
+        join_hosts(members.iter().flat_map(find))
+    }
+
+    fn find_host(&self, member: &MemberFacts) -> Option<String> {
+        let own = member.local.iter().flat_map(|local| &local.peer_urls);
+        let listed = self.listed_members().iter().filter(|it| it.name == member.etcd_name());
+        let listed = listed.flat_map(|it| it.peer_urls.iter().chain(&it.client_urls));
+        let endpoint = member.live.as_ref().map(|it| format!("http://{}", address(&it.endpoint)));
+        let mut urls = own.chain(listed).chain(&endpoint);
+        let remote = urls.clone().find_map(|url| remote_host_of_url(url));
+        remote
+            .or_else(|| host_of_url(urls.next_back()?))
+            .or_else(|| self.find_former_host(&member.name))
     }
 
     /// The host of a member in `--initial-cluster`. A peer in a backup is named by its host.
@@ -131,6 +139,11 @@ impl Observations {
         let urls = clusters.flat_map(|cluster| &cluster.peer_urls);
         urls.filter_map(|url| host_of_url(url)).find(|host| host == name)
     }
+}
+
+fn join_hosts(hosts: impl Iterator<Item = String>) -> Option<String> {
+    let hosts = Vec::from_iter(hosts.collect::<BTreeSet<_>>());
+    (!hosts.is_empty()).then(|| hosts.join(","))
 }
 
 /// A client URL at which other hosts reach the member.

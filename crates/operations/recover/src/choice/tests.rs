@@ -101,6 +101,8 @@ fn user_chooses_if_no_source_contains_all_others() {
 fn permission_to_discard_does_not_select_the_older_source() {
     assert_eq!(choose("150", true, true), "m1 or backup");
     assert_eq!(choose("90", true, true), "backup");
+    assert_eq!(choose("3+foreign", true, true), "backup");
+    assert_eq!(choose("150+foreign", true, true), "m1 or backup");
 }
 
 #[test]

@@ -314,6 +314,12 @@ impl Host {
         self.wait_until_down();
     }
 
+    /// Cuts its power and its network, so that nothing refuses connections to its address.
+    pub fn lose(&self) {
+        self.cut_power();
+        self.cut_network();
+    }
+
     /// Boots it; returns when every user can log in.
     #[track_caller]
     pub fn power_on(&self) {

@@ -176,13 +176,14 @@ impl Story<'_> {
                 let losses = self.lines.losses().into_iter();
                 self.losses_at_move =
                     losses.map(|line| (line, self.lines.all[line].fate)).collect();
-                self.lab.hosts[self.lab.production].cut_power();
+                self.lab.hosts[self.lab.production].lose();
                 self.lab.production = self.lab.add_spare();
                 let ending = choose(&mut self.random, &[Ending::Committed, Ending::Uncommitted]);
                 self.recover_production(SHEET, ending);
             }
             Incident::ReturningHost => {
                 let (host, line) = self.old_host.take().unwrap();
+                self.lab.hosts[host].restore_network();
                 self.lab.hosts[host].power_on();
                 let data = self.lab.read(host).data;
                 assert_eq!(data, *self.lines.end_of(line));

@@ -23,6 +23,16 @@ retry() {
 at() { retry etcdctl --endpoints "$(address_of "$1"):2379" "${@:2}" >/dev/null; }
 id_of() { etcdctl --endpoints "$(address_of 1):2379" member list | grep ", m$1," | cut -d, -f1; }
 serves() { retry etcdctl put probe 1 >/dev/null; }
+# etcd adds no member during the first seconds of its connections to the others.
+accepts_members() {
+  at 1 member add probe --learner --peer-urls=http://127.0.0.1:9
+  at 1 member remove "$(etcdctl --endpoints "$(address_of 1):2379" member list | grep unstarted | cut -d, -f1)"
+}
+# etcd counts the pages that a compaction has freed only after later writes.
+has_freed_pages() {
+  serves
+  [ "$(etcdctl endpoint status -w json | grep -oP 'dbSizeInUse":\K[0-9]+')" -lt 10000000 ]
+}
 
 stop() { systemctl stop etcd; }
 start() { systemctl reset-failed etcd; systemctl restart --no-block etcd; }

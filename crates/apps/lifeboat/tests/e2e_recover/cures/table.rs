@@ -224,7 +224,8 @@ cures! {
         ..TWO
     };
     all member_joins_without_being_added: JoinFailed => Case {
-        fault: "wipe; at 1 member remove $(id_of 3); set_variable INITIAL_CLUSTER_STATE existing; start",
+        fault: "wipe; at 1 member remove $(id_of 3); accepts_members
+                set_variable INITIAL_CLUSTER_STATE existing; start",
         by_hand: &[("`ETCD_INITIAL_CLUSTER_STATE=existing` in /etc/default/etcd", "true")],
         ..THREE
     };
@@ -343,7 +344,8 @@ cures! {
     all database_is_nearly_full: QuotaNearlyReached =>
         Case { fault: "put_large 20; restart; serves; set_quota $(($(database_size) * 110 / 100))", ..ONE };
     all database_is_fragmented: Fragmented => Case {
-        fault: "put_large 230; at 1 compact --physical $(etcdctl put a b -w json | grep -oP 'revision\":\\K[0-9]+'); serves",
+        fault: "put_large 230; at 1 compact --physical $(etcdctl put a b -w json | grep -oP 'revision\":\\K[0-9]+')
+                retry has_freed_pages",
         ..ONE
     };
     all database_was_never_compacted: NeverCompacted => Case {
