@@ -80,7 +80,7 @@ pub(super) struct BackupArgs {
     #[arg(long, value_name = "DIR")]
     spool_dir: Option<PathBuf>,
 
-    /// Bump the revision by N above the latest known one; 0 disables it [default: auto]
+    /// Add N to the latest known revision; 0 disables it [default: auto]
     #[arg(long, value_name = "N|auto")]
     bump_revision: Option<String>,
 
@@ -104,11 +104,11 @@ pub(super) struct BackupArgs {
     #[arg(long)]
     no_backups: bool,
 
-    /// Start backups on new hosts, because they replace the original cluster [default: ask]
+    /// Start backups on new hosts: this is no rehearsal [default: ask]
     #[arg(long, conflicts_with = "no_backups")]
     original_is_lost: bool,
 
-    /// Hosts of left-out members that are lost, or whose etcd stays stopped
+    /// Left-out hosts that are lost, or whose etcd stays stopped
     #[arg(long, value_name = "HOST,…", value_delimiter = ',')]
     lost_hosts: Vec<String>,
 

@@ -43,7 +43,7 @@ pub(crate) struct PlanArgs {
     #[arg(long, requires = "spec")]
     as_shell: bool,
 
-    /// Also query etcd and inspect the remaining data; copies lifeboat to the hosts
+    /// Also query etcd and read its data; copies lifeboat to the hosts
     #[arg(long = "query-etcd", alias = "ask")]
     ask: bool,
 

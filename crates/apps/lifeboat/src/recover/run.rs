@@ -69,8 +69,7 @@ pub(crate) struct RunArgs {
     #[arg(long = "allow-healthy", alias = "even-though-healthy", conflicts_with = "from_member")]
     even_though_healthy: bool,
 
-    /// Suspend the CronJobs and Jobs that would repeat, before Kubernetes' controllers start
-    /// [default: ask, or else true]
+    /// Suspend the CronJobs and Jobs that would repeat [default: ask, or else true]
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", hide_possible_values = true)]
     suspend_jobs: Option<bool>,
 
