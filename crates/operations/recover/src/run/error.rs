@@ -158,6 +158,7 @@ impl RunError {
 impl Explain for RunError {
     fn kind(&self) -> FailureKind {
         match self {
+            Self::Journal(error) => error.kind(),
             Self::Build(error) => error.kind(),
             Self::MemberData(error) => error.kind(),
             Self::EncryptionConfig(error) => error.kind(),

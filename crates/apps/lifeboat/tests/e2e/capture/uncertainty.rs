@@ -56,6 +56,8 @@ fn point_that_is_not_stored_yet_is_waited_for_and_never_replaced() {
         plan(&cluster, &point, stored);
     }
     cluster.put("other", "1");
+    // A capture dates a write by its event, which can arrive after the write's own response.
+    assert_eq!(cluster.revision(), stored + 2);
     plan(&cluster, &format!("time:{}", Timestamp::now()), stored + 2);
     cluster.put("other", "2");
     plan(&cluster, &format!("latest {live}"), stored + 3);
