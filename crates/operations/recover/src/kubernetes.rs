@@ -8,7 +8,7 @@ use crate::{
     agent::AgentQuestion,
     plan::RecoveryPlan,
     run::{RecoveryRun, RunError},
-    setup::{Addresses, HostSetup},
+    setup::Addresses,
 };
 use hosts::{platform::admin_kubeconfig, spec::ResolvedHost};
 use serde::{Deserialize, Serialize};
@@ -139,8 +139,7 @@ impl RecoveryPlan {
 
     /// Whether the run changes objects before it starts the controller manager.
     pub(crate) fn changes_objects(&self) -> bool {
-        let has_new_hosts = self.setups.values().any(HostSetup::is_replacement);
-        (self.kubernetes.suspends_jobs || has_new_hosts) && self.starts_api_first()
+        (self.kubernetes.suspends_jobs || self.has_replacement_hosts()) && self.starts_api_first()
     }
 
     fn to_kubernetes_question(&self, host: &ResolvedHost) -> KubernetesQuestion {

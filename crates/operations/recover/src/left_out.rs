@@ -105,10 +105,9 @@ impl LeftOut {
         let listed_live = BTreeSet::from_iter(live.flatten().flat_map(addresses));
         let must_be_named = |member: &Member| {
             let is_in = |set: &BTreeSet<_>| addresses(member).any(|address| set.contains(&address));
-            let is_up = self.probe(member).is_some_and(|probe| probe.is_refused);
             is_in(&own)
                 && !self.is_open(member)
-                && (is_up || is_in(&self.current) || is_in(&listed_live))
+                && (self.is_refused(member) || is_in(&self.current) || is_in(&listed_live))
         };
         let risks = self.list_risks(unrelated).into_iter();
         let unreached = risks.filter(|(risk, _)| *risk == SplitRisk::Unreached);
@@ -121,7 +120,7 @@ impl LeftOut {
         let members = self.lists.iter().flat_map(|list| self.select(&list.members));
         let replaced =
             members.filter(|member| self.is_replaced(member) && !is_on(member, unrelated));
-        let up = replaced.filter(|member| self.probe(member).is_some_and(|probe| probe.is_refused));
+        let up = replaced.filter(|member| self.is_refused(member));
         up.filter_map(|member| host_of_url(&member.peer_urls[0])).collect()
     }
 
@@ -239,6 +238,10 @@ impl LeftOut {
 
     fn probe(&self, member: &Member) -> Option<&Probe> {
         addresses(member).find_map(|it| self.probes.get(&it))
+    }
+
+    fn is_refused(&self, member: &Member) -> bool {
+        self.probe(member).is_some_and(|probe| probe.is_refused)
     }
 
     fn is_open(&self, member: &Member) -> bool {

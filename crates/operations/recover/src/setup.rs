@@ -237,6 +237,11 @@ impl RecoveryPlan {
         self.setups.get(&host.label)
     }
 
+    /// Whether any host takes the place of a member that had another host.
+    pub fn has_replacement_hosts(&self) -> bool {
+        self.setups.values().any(HostSetup::is_replacement)
+    }
+
     /// The distribution that runs etcd.
     pub fn platform(&self) -> Option<Platform> {
         find_platform(&self.setups)

@@ -16,8 +16,8 @@ use crate::{
 use hosts::{platform::replace_advice, quote, service::STOP_ETCD_POD, spec::Service};
 use jiff::Timestamp;
 use recover::{
-    ClusterInUse, DistantSource, HostSetup, RecoveryPlan, Refusal, Review, render_brief,
-    render_runbook, render_shell_script, render_summary,
+    ClusterInUse, DistantSource, RecoveryPlan, Refusal, Review, render_brief, render_runbook,
+    render_shell_script, render_summary,
 };
 use std::collections::BTreeSet;
 
@@ -88,7 +88,7 @@ impl ClusterArgs {
     }
 
     fn suggest_for_silent_hosts(&self, plan: &RecoveryPlan, silent: &[String]) -> String {
-        let is_moved = plan.setups.values().any(HostSetup::is_replacement);
+        let is_moved = plan.has_replacement_hosts();
         let include = if self.spec.is_some() {
             "add them to the cluster file".to_owned()
         } else if is_moved {
@@ -114,7 +114,7 @@ impl ClusterArgs {
             Refusal::Loss(refused) => return refused.clone().into(),
             Refusal::InUse(in_use) => advise_on_use(plan, in_use, &next),
             Refusal::Split { hosts, is_confirmed, platform, .. } => {
-                let is_moved = plan.setups.values().any(HostSetup::is_replacement);
+                let is_moved = plan.has_replacement_hosts();
                 let cure = match platform {
                     _ if is_moved => "add the new host with `kubeadm join --control-plane` or \
                                       `etcdctl member add`"

@@ -3,8 +3,7 @@
 use super::{PlanRequest, Review, host_repositories::read_host_repositories, replacement};
 use crate::{
     AgentProgram, ChosenBackup, ClusterSurvey, DataDirContents, DiscoveredCluster, DistantSource,
-    Fleet, HostSetup, LeftOut, MemberReplacement, PeerHints, RecoveryRun, RunError, RunHolder,
-    RunStore,
+    Fleet, LeftOut, MemberReplacement, PeerHints, RecoveryRun, RunError, RunHolder, RunStore,
     kubernetes::{HostKubeconfigs, find_kubeconfigs},
     left_out::PeerSearch,
 };
@@ -192,8 +191,7 @@ impl RecoveryRun<'_> {
     /// Fails if the members that the run leaves out have regained quorum since the plan.
     pub(crate) async fn refuse_split(&self, unrelated_hosts: &[String]) -> Result<(), RunError> {
         let plan = self.plan;
-        let has_moved = plan.setups.values().any(HostSetup::is_replacement);
-        if !plan.restores_data() || plan.absent_hosts.is_empty() && !has_moved {
+        if !plan.restores_data() || plan.absent_hosts.is_empty() && !plan.has_replacement_hosts() {
             return Ok(());
         }
         let mut review = Review::default();

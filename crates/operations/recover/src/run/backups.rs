@@ -16,7 +16,7 @@ use tokio::time::sleep;
 const SILENCE_MAX: SignedDuration = SignedDuration::from_secs(25);
 
 impl RecoveryPlan {
-    fn list_services(&self) -> impl Iterator<Item = &BackupService> + Clone {
+    fn list_services(&self) -> impl Iterator<Item = &BackupService> {
         self.setups.values().flat_map(|setup| &setup.backups)
     }
 
