@@ -256,7 +256,7 @@ impl Capture<'_> {
                 let blocks = repository::history::encrypt_plain_blocks(*name, blocks, encoding)?;
                 let stored = repository.write_segment(&self.job.cluster, &blocks).await;
                 let stored = stored.inspect_err(|_| drop(self.checked.take()))?;
-                self.spool.remove(name, self.copies.reserve(name, &blocks))?;
+                self.spool.remove(name, self.copies.reserve(name, &blocks));
                 if let Some(segment) = stored {
                     self.last_stored.send_replace(stored);
                     if !repository.store().is_directory() {
@@ -266,6 +266,7 @@ impl Capture<'_> {
                 }
             }
         }
+        self.report(CaptureActivity::CleanSpool, self.spool.delete_leftovers());
         Ok(())
     }
 

@@ -105,6 +105,8 @@ pub enum CaptureActivity {
     AskCluster,
     #[strum(to_string = "write to the spool")]
     Spool,
+    #[strum(to_string = "delete uploaded segments from the spool")]
+    CleanSpool,
     #[strum(to_string = "store segments")]
     Upload,
     #[strum(to_string = "move the spooled segments of a lost repository")]

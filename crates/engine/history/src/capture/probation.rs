@@ -157,7 +157,7 @@ impl Recording<'_> {
             return Ok(());
         };
         for name in capture.spool.list()?.iter().filter(|name| probation.holds(name)) {
-            capture.spool.remove(name, None)?;
+            capture.spool.remove(name, None);
         }
         if is_stopped {
             (capture.tell)(CaptureEvent::StoppedBehind(probation.joint));

@@ -40,6 +40,8 @@ pub(super) struct SegmentSpool {
     overflow: Arc<Mutex<Overflow>>,
     /// The finished segments on the disk that this capture is responsible for.
     own: Arc<Mutex<BTreeSet<SegmentName>>>,
+    /// The files of removed segments that could not be deleted yet.
+    leftovers: Arc<Mutex<Vec<PathBuf>>>,
     disk_bytes: Arc<AtomicU64>,
 }
 
@@ -116,6 +118,7 @@ impl SegmentSpool {
             own: Arc::new(Mutex::new(own)),
             journal: Arc::new(Mutex::new(journal)),
             overflow: Arc::default(),
+            leftovers: Arc::default(),
             disk_bytes: Arc::default(),
         })
     }
@@ -212,24 +215,30 @@ impl SegmentSpool {
         Ok(read_blocks(&bytes.into()).0)
     }
 
-    /// Removes an uploaded segment, by moving it to `copy` if that is possible.
-    pub(super) fn remove(
-        &self,
-        name: &SegmentName,
-        copy: Option<PathBuf>,
-    ) -> Result<(), HistoryError> {
-        self.remove_from_memory(name);
-        let path = segment_path(&self.dir, name);
-        let removed = path.metadata().and_then(|found| {
-            if copy.is_none_or(|copy| fs::rename(&path, copy).is_err()) {
-                fs::remove_file(&path)?;
-            }
-            Ok(found.len())
-        });
-        let bytes = unless_gone(removed).map_err(HistoryError::of_spool(&self.dir))?;
+    /// Removes a segment, by moving it to `copy` if that is possible. A file that cannot be deleted
+    /// is no longer listed, and is left to [`delete_leftovers`](Self::delete_leftovers).
+    pub(super) fn remove(&self, name: &SegmentName, copy: Option<PathBuf>) {
         self.own().remove(name);
+        if self.remove_from_memory(name) {
+            return;
+        }
+        let path = segment_path(&self.dir, name);
+        let bytes = path.metadata().map_or(0, |found| found.len());
         self.disk_bytes
             .fetch_sub(bytes.min(self.disk_bytes.load(Ordering::Relaxed)), Ordering::Relaxed);
+        let is_moved = copy.is_some_and(|copy| fs::rename(&path, copy).is_ok());
+        if !is_moved && delete_file(&path).is_err() {
+            self.leftovers().push(path);
+        }
+    }
+
+    /// Tries again to delete the files of removed segments, which the next capture would upload.
+    pub(super) fn delete_leftovers(&self) -> Result<(), HistoryError> {
+        let mut leftovers = self.leftovers();
+        while let Some(path) = leftovers.last() {
+            delete_file(path).map_err(HistoryError::of_spool(&self.dir))?;
+            leftovers.pop();
+        }
         Ok(())
     }
 
@@ -240,6 +249,10 @@ impl SegmentSpool {
 
     fn own(&self) -> MutexGuard<'_, BTreeSet<SegmentName>> {
         self.own.lock().expect("nothing panics under this lock")
+    }
+
+    fn leftovers(&self) -> MutexGuard<'_, Vec<PathBuf>> {
+        self.leftovers.lock().expect("nothing panics under this lock")
     }
 
     fn overflow(&self) -> MutexGuard<'_, Overflow> {
@@ -301,6 +314,11 @@ fn adopt_journal(dir: &Path, path: &Path) -> io::Result<()> {
     // Renaming needs no disk space. A torn last block is skipped when the segment is read.
     journal.sync_all()?;
     fs::rename(path, segment_path(dir, &name))
+}
+
+/// A read-only file system refuses to delete even a file that does not exist.
+fn delete_file(path: &Path) -> io::Result<()> {
+    unless_gone(path.symlink_metadata().and_then(|_| fs::remove_file(path)))
 }
 
 pub(super) fn segment_path(dir: &Path, name: &SegmentName) -> PathBuf {

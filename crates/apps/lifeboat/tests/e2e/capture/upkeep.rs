@@ -170,21 +170,13 @@ fn history_is_filled_from_a_wal_that_reaches_back_to_no_backup() {
     run(&cluster, "verify --all --identity key").ok();
 }
 
-#[test]
-fn changes_reach_the_store_while_the_spool_disk_is_full() {
-    let cluster = single(Etcd::V3_5).start();
-    cluster.put("before", "the backup");
-    run(&cluster, &format!("backup --endpoints {}", cluster.endpoints())).ok();
-    std::fs::create_dir(cluster.folder().join("small")).unwrap();
-    let line = format!(
-        "history capture --segment-age 1s --spool-dir small --endpoints {}",
-        cluster.endpoints()
-    );
-    let (inner, log) = (make_command(&cluster, &line), NamedTempFile::new().unwrap());
-    let script =
-        r#"mount -t tmpfs -o size=64k small small; head -c 64k /dev/zero >small/filler; exec "$@""#;
+/// Starts a capture in a mount namespace of its own, after running the script `mount` there.
+fn start_with_mount(cluster: &Cluster, mount: &str, flags: &str) -> RunningCapture {
+    let line = format!("history capture {flags} --endpoints {}", cluster.endpoints());
+    let (inner, log) = (make_command(cluster, &line), NamedTempFile::new().unwrap());
+    let script = format!(r#"{mount}; exec "$@""#);
     let process = Command::new("unshare")
-        .args(["--map-root-user", "--mount", "bash", "-euc", script, "bash"])
+        .args(["--map-root-user", "--mount", "bash", "-euc", &script, "bash"])
         .arg(inner.get_program())
         .args(inner.get_args())
         .envs(inner.get_envs().filter_map(|(name, value)| Some((name, value?))))
@@ -192,7 +184,45 @@ fn changes_reach_the_store_while_the_spool_disk_is_full() {
         .stderr(log.reopen().unwrap())
         .spawn()
         .unwrap();
-    let capture = RunningCapture { process, log };
+    RunningCapture { process, log }
+}
+
+#[test]
+fn segment_that_cannot_be_deleted_from_the_spool_holds_up_no_other() {
+    let cluster = single(Etcd::V3_5).start();
+    let spool = cluster.folder().join("spool");
+    std::fs::create_dir(&spool).unwrap();
+    let capture = start_with_mount(&cluster, "true", "--segment-age 1s --spool-dir spool");
+    let run_next_to_capture = |script: &str| {
+        let mut command = Command::new("nsenter");
+        command.args(["--user", "--mount", "--preserve-credentials", "--target"]);
+        command.arg(capture.process.id().to_string()).args(["bash", "-euc", script]).arg(&spool);
+        testbed::Run::of(&mut command).ok();
+    };
+    capture.wait_until_stored(&cluster, 1);
+    take_store_away(&cluster, || {
+        capture.wait_for_line("cannot store segments");
+        run_next_to_capture(r#"mount --bind "$0" "$0"; mount -o remount,bind,ro "$0""#);
+    });
+    capture.wait_for_line("cannot delete uploaded segments");
+    cluster.put("later", "write");
+    capture.wait_until_stored(&cluster, cluster.revision());
+
+    run_next_to_capture(r#"mount -o remount,bind,rw "$0""#);
+    capture.wait_for_line("can delete uploaded segments from the spool again");
+    capture.stop();
+    let own_spool = spool.read_dir().unwrap().next().unwrap().unwrap().path();
+    assert_eq!(own_spool.read_dir().unwrap().count(), 0);
+}
+
+#[test]
+fn changes_reach_the_store_while_the_spool_disk_is_full() {
+    let cluster = single(Etcd::V3_5).start();
+    cluster.put("before", "the backup");
+    run(&cluster, &format!("backup --endpoints {}", cluster.endpoints())).ok();
+    std::fs::create_dir(cluster.folder().join("small")).unwrap();
+    let mount = "mount -t tmpfs -o size=64k small small; head -c 64k /dev/zero >small/filler";
+    let capture = start_with_mount(&cluster, mount, "--segment-age 1s --spool-dir small");
     capture.wait_for_line("cannot write to the spool");
     for key in ["a", "b"] {
         cluster.put(key, "value");
