@@ -105,8 +105,6 @@ async fn run(
         cluster: RefCell::default(),
         copies: UploadedCopies::new(&spool, job),
         spool,
-        checked: RefCell::default(),
-        unchecked_uploads: RefCell::default(),
         guarded_id: RefCell::default(),
         would_expose: Cell::new(false),
         last_stored: watch::Sender::default(),
@@ -116,6 +114,7 @@ async fn run(
         started: Cell::default(),
         probation: RefCell::default(),
         spooled: Notify::new(),
+        survey_needed: Notify::new(),
         troubles: RefCell::default(),
     };
     capture.report_orphans().await;
@@ -141,10 +140,6 @@ struct Capture<'j> {
     tell: &'j dyn Fn(CaptureEvent),
     spool: SegmentSpool,
     copies: UploadedCopies,
-    /// The last successful check of a bucket, until it expires or a request fails.
-    checked: RefCell<Option<CheckedBucket>>,
-    /// The segments that were uploaded to a bucket since that check.
-    unchecked_uploads: RefCell<Vec<SegmentName>>,
     /// The ID of the repository that has passed the check against exposing encrypted data.
     guarded_id: RefCell<Option<String>>,
     /// Whether that check has failed since, because the cluster's backups are now encrypted.
@@ -165,15 +160,10 @@ struct Capture<'j> {
     probation: RefCell<Option<Probation>>,
     /// Wakes the upload.
     spooled: Notify,
+    /// Wakes the upkeep when an upload finds that the repository or the timeline is gone.
+    survey_needed: Notify,
     /// What fails at present, and when that was last told.
     troubles: RefCell<BTreeMap<CaptureActivity, Instant>>,
-}
-
-/// A repository in a bucket that was seen to have a timeline.
-struct CheckedBucket {
-    repository: Repository,
-    timeline: TimelineId,
-    until: Instant,
 }
 
 impl Capture<'_> {
@@ -240,9 +230,10 @@ impl Capture<'_> {
             // hole.
             for name in names.iter().take_while(|name| self.admit_upload(name)) {
                 // The spool may have segments for another repository that has had this URL.
-                let Some(repository) = self.open_for_upload(name).await? else {
-                    // More of it would follow, until the next survey ends the recording.
+                let Some(repository) = self.open_for_upload(name.timeline).await? else {
+                    // More of it would follow, until a survey ends the recording.
                     if self.recorded.get() == Some(name.timeline) {
+                        self.survey_needed.notify_one();
                         let url = self.job.target.store.url().to_owned();
                         return Err(HistoryError::TimelineGone {
                             url,
@@ -254,14 +245,10 @@ impl Capture<'_> {
                 };
                 let (blocks, encoding) = (self.spool.read(name)?, &self.job.target.encoding);
                 let blocks = repository::history::encrypt_plain_blocks(*name, blocks, encoding)?;
-                let stored = repository.write_segment(&self.job.cluster, &blocks).await;
-                let stored = stored.inspect_err(|_| drop(self.checked.take()))?;
+                let stored = repository.write_segment(&self.job.cluster, &blocks).await?;
                 self.spool.remove(name, self.copies.reserve(name, &blocks));
                 if let Some(segment) = stored {
                     self.last_stored.send_replace(stored);
-                    if !repository.store().is_directory() {
-                        self.unchecked_uploads.borrow_mut().push(segment);
-                    }
                     (self.tell)(CaptureEvent::Stored { segment, spool_bytes: self.spool.bytes() });
                 }
             }
@@ -270,67 +257,32 @@ impl Capture<'_> {
         Ok(())
     }
 
-    /// Returns the repository if it has the segment's timeline. A directory is checked every time,
-    /// because its disk can be unmounted. For a bucket, the last survey counts for a recent
-    /// segment. An old one could make an emptied bucket pass for a repository that has lost its
-    /// marker.
+    /// Returns the repository if it has the timeline. This is checked for every segment, because a
+    /// disk can be unmounted and a bucket can be emptied.
     async fn open_for_upload(
         &self,
-        &SegmentName { timeline, until, .. }: &SegmentName,
+        timeline: TimelineId,
     ) -> Result<Option<Repository>, HistoryError> {
-        if let Some(checked) = &*self.checked.borrow()
-            && checked.timeline == timeline
-            && Instant::now() < checked.until
-            && Timestamp::now().duration_since(until).unsigned_abs() < upkeep::BUCKET_SURVEY_EVERY
-        {
-            return Ok(Some(checked.repository.clone()));
-        }
         let opened = self.open_guarded_repository().await;
-        let repository = opened.inspect_err(|_| drop(self.checked.take()))?;
-        if !repository.has_timeline(&self.job.cluster, timeline).await? {
-            return Ok(None);
+        if let Err(HistoryError::Repository(RepositoryError::Gone { .. })) = opened {
+            self.survey_needed.notify_one();
         }
-        self.record_check(&repository, timeline);
-        Ok(Some(repository))
+        let repository = opened?;
+        Ok(repository.has_timeline(&self.job.cluster, timeline).await?.then_some(repository))
     }
 
-    fn record_check(&self, repository: &Repository, timeline: TimelineId) {
-        const VALID_FOR: Duration = upkeep::BUCKET_SURVEY_EVERY.saturating_add(STOP_PATIENCE);
-        if !repository.store().is_directory() {
-            let (repository, until) = (repository.clone(), Instant::now() + VALID_FOR);
-            self.checked.replace(Some(CheckedBucket { repository, timeline, until }));
-            self.unchecked_uploads.take();
-        }
-    }
-
-    /// Uploads what is left when the capture ends. Fails if revisions stay behind in the spool, or
-    /// were uploaded to a repository that is gone.
+    /// Uploads what is left when the capture ends. Fails if revisions stay behind in the spool.
     async fn drain_spool(&self) -> Result<(), HistoryError> {
-        self.checked.take();
-        let drain = async {
-            if !self.unchecked_uploads.borrow().is_empty() {
-                self.open_guarded_repository().await?;
-            }
-            self.upload_spool().await
-        };
-        let (kind, mut why, is_gone) = match timeout(STOP_PATIENCE, drain).await {
+        let (kind, mut why) = match timeout(STOP_PATIENCE, self.upload_spool()).await {
             Ok(Ok(())) => return Ok(()),
-            Ok(Err(error)) => {
-                let is_gone =
-                    matches!(error, HistoryError::Repository(RepositoryError::Gone { .. }));
-                (error.kind(), one_line(&error), is_gone)
-            }
-            Err(_) => (FailureKind::StoreUnreachable, "the upload timed out".to_owned(), false),
+            Ok(Err(error)) => (error.kind(), one_line(&error)),
+            Err(_) => (FailureKind::StoreUnreachable, "the upload timed out".to_owned()),
         };
         let mut names = self.spool.list()?;
         if self.spool.uses_memory() {
             why.push_str("; the spool could not be written either");
         } else if !names.is_empty() {
             (self.tell)(CaptureEvent::LeftInSpool { dir: self.spool.dir().to_owned() });
-        }
-        if is_gone {
-            names.extend(self.unchecked_uploads.take());
-            names.sort();
         }
         names.retain(|name| !name.revisions.is_empty());
         let Some(latest) = names.last() else { return Ok(()) };

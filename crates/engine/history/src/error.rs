@@ -130,7 +130,7 @@ impl HistoryError {
             ),
             Self::TimelineGone { .. } => (
                 FailureKind::Store,
-                advise!("find out what deleted the history; the capture starts a new timeline within five minutes"),
+                advise!("find out what deleted the history; the capture starts a new timeline"),
             ),
             Self::SeveralLines(_) => (
                 FailureKind::Refused,

@@ -106,7 +106,7 @@ impl Rig {
         }
     }
 
-    /// Writes a key, and waits for its upload, or for a regular survey that prevents it.
+    /// Writes a key, and waits for its upload, or for an upload to fail.
     async fn write(&mut self) -> Revision {
         self.etcd.put("key", "value");
         let revision = Revision(self.etcd.revision());
@@ -156,15 +156,34 @@ async fn a_delayed_change_gets_a_block_of_its_own_and_no_extra_segment() {
 }
 
 #[tokio::test]
-async fn a_capture_that_stops_reports_what_it_uploaded_to_an_emptied_bucket() {
+async fn emptied_bucket_is_noticed_with_the_next_segment() {
     let mut rig = Rig::new();
     rig.run_until_surveyed().await;
     rig.write().await;
     rig.empty_bucket().await;
     let written = rig.write().await;
+    assert_eq!(rig.job.target.store.list("").await.unwrap(), []);
     rig.stop.notify_one();
     let Err(HistoryError::Unstored { revisions, why, .. }) = rig.running.await else { panic!() };
     assert!(revisions.last == written && why.contains("no longer exists"), "{revisions}: {why}");
+}
+
+#[tokio::test]
+async fn replaced_bucket_gets_a_new_timeline_and_no_segment_of_the_old_one() {
+    let mut rig = Rig::new();
+    rig.run_until_surveyed().await;
+    rig.write().await;
+    rig.empty_bucket().await;
+    Repository::open_or_create(rig.job.target.store.clone(), Timestamp::now()).await.unwrap();
+    rig.etcd.put("key", "after the replacement");
+    let written = Revision(rig.etcd.revision());
+    rig.run_until(|event| match event {
+        CaptureEvent::Stored { segment, .. } if segment.revisions.last == written => {
+            panic!("{segment} was stored without its timeline")
+        }
+        _ => matches!(event, CaptureEvent::TimelineBegan(_)),
+    })
+    .await;
 }
 
 #[tokio::test]

@@ -18,8 +18,8 @@ use stores::{REQUESTS_PARALLEL, Store, StoreError, StoredObject};
 /// Limits the search when a wrong URL leads to a large tree of other data.
 const FOLDERS_MAX: usize = 1000;
 
-/// A capture uploads to an emptied bucket for a few minutes before it notices. Those segments must
-/// not pass for the repository.
+/// An upload can be in progress while a bucket is emptied, and the captures of earlier releases
+/// continue for a few minutes. Those segments must not pass for the repository.
 const UNCHECKED_UPLOADS_MAX: SignedDuration = SignedDuration::from_mins(15);
 
 /// A repository without its marker.

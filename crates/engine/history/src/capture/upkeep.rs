@@ -120,15 +120,14 @@ impl<'c> Recording<'c> {
                 NextRound::WithSlot => {
                     let slots = self.capture.job.backup_slots.as_ref()?;
                     let turn = queued.get_or_insert_with(|| Box::pin(slots.acquire()));
-                    let turn = timeout(self.time_to_next_survey(), turn);
-                    if let Ok(slot) = self.unless_ended(turn).await? {
+                    if let Some(slot) = self.unless_ended(self.until_next_survey(turn)).await? {
                         (state.slot, queued) = (slot.ok(), None);
                     }
                 }
                 NextRound::AfterBackup => {
                     let mut pending = self.capture.job.is_backup_pending.subscribe();
                     let ended = pending.wait_for(|is_pending| !is_pending).map(drop);
-                    let _ = self.unless_ended(timeout(self.time_to_next_survey(), ended)).await?;
+                    self.unless_ended(self.until_next_survey(ended)).await?;
                 }
                 NextRound::AfterFill => surveyor = HistorySurveyor::default(),
                 NextRound::AfterSegment(base) => {
@@ -152,8 +151,17 @@ impl<'c> Recording<'c> {
     /// Returns early if a base is needed, or when `early` is ready.
     async fn wait_for_regular_round(&self, early: impl Future<Output = ()>) -> Option<()> {
         let (early, needed) = (pin!(early), pin!(self.base_needed.notified()));
-        let woken = timeout(self.time_to_next_survey(), select(needed, early));
+        let woken = self.until_next_survey(select(needed, early));
         self.unless_ended(woken).await.map(drop)
+    }
+
+    /// Returns `None` if a survey is due or needed before `awaited` is ready.
+    async fn until_next_survey<T>(&self, awaited: impl Future<Output = T>) -> Option<T> {
+        tokio::select! {
+            biased;
+            done = timeout(self.time_to_next_survey(), awaited) => done.ok(),
+            () = self.capture.survey_needed.notified() => None,
+        }
     }
 
     fn is_backup_pending(&self) -> bool {
@@ -179,22 +187,18 @@ impl<'c> Recording<'c> {
         // A backup that completes during the survey may be missing from it.
         let was_backup_pending = self.is_backup_pending();
         let surveyed = self.unless_ended(self.survey_repository(surveyor, state)).await?;
-        let surveyed = surveyed.inspect_err(|_| drop(capture.checked.take()));
         let Some((access, survey)) = capture.report(CaptureActivity::List, surveyed) else {
             return Some(NextRound::Soon);
         };
         let current = survey.catalog.timeline_of_cluster(&self.cluster_id.to_string());
         let Some(timeline) = current.filter(|timeline| timeline.start.id == self.timeline) else {
-            capture.checked.take();
             self.end(current.map_or(RecordingEnd::Interrupted, |_| RecordingEnd::Superseded));
             return None;
         };
-        capture.record_check(&access.repository, self.timeline);
         capture.reclaim_orphans(&survey.catalog).await;
         let checking = self.check_writers(&access, &survey.catalog, timeline, &mut state.compared);
         let checked = self.unless_ended(Box::pin(checking)).await?;
         if capture.report(CaptureActivity::List, checked) == Some(true) {
-            capture.checked.take();
             self.end(RecordingEnd::Interrupted);
             return None;
         }
@@ -268,7 +272,6 @@ impl<'c> Recording<'c> {
         let access = capture.open_history().await?;
         let HistoryAccess { repository, cluster, .. } = &access;
         if capture.find_replaced_id(repository).is_some() {
-            capture.checked.take();
             self.end(RecordingEnd::Interrupted);
             return std::future::pending().await;
         }
