@@ -5,6 +5,7 @@
 use crate::error::{LiveError, Peer, Request};
 use etcd_rpc::{Status, Streaming, WatchResponse};
 use etcd_schema::{EtcdRelease, KeyValue};
+use tonic::Code;
 use units::Revision;
 
 /// A put or a deletion.
@@ -25,6 +26,9 @@ pub enum WatchBatch {
     Revisions(Vec<(Revision, Vec<WatchedChange>)>),
     /// The watch has ended, because the member has compacted up to this revision.
     Compacted(Revision),
+    /// The watch has ended, because the next response exceeds its limit, or etcd's of 2 GiB. A
+    /// response has one revision, or up to 1,000 while the watch catches up.
+    TooLarge,
 }
 
 /// An open watch. It is silent for as long as nothing is written.
@@ -32,7 +36,6 @@ pub enum WatchBatch {
 pub struct WatchStream {
     peer: Peer,
     messages: Streaming<WatchResponse>,
-    assembler: RevisionAssembler,
 }
 
 impl WatchStream {
@@ -41,59 +44,60 @@ impl WatchStream {
         peer: Peer,
         messages: Streaming<WatchResponse>,
     ) -> Result<Self, LiveError> {
-        let mut stream = Self { peer, messages, assembler: RevisionAssembler::default() };
+        let mut stream = Self { peer, messages };
         stream.next().await.map(|_| stream)
     }
 
     /// Waits for the next message. Nothing is lost if the future is dropped.
     pub async fn next(&mut self) -> Result<WatchBatch, LiveError> {
-        let batch = self.messages.message().await.and_then(|message| {
-            self.assembler
-                .add(message.ok_or_else(|| Status::unavailable("the server closed the watch"))?)
-        });
+        let batch = match self.messages.message().await {
+            Ok(Some(message)) => parse_response(message),
+            Ok(None) => Err(Status::unavailable("the server closed the watch")),
+            Err(status) if is_too_large(&status) => Ok(WatchBatch::TooLarge),
+            Err(status) => Err(status),
+        };
         batch.map_err(|status| self.peer.failed(Request::Watch, status))
     }
 }
 
-/// Holds back the last revision of a fragment, since the next fragment may have more of it.
-#[derive(Debug, Default)]
-struct RevisionAssembler {
-    incomplete: Option<(Revision, Vec<WatchedChange>)>,
+/// Both codes also have other causes, so the texts of tonic and of etcd's gRPC library decide.
+fn is_too_large(status: &Status) -> bool {
+    match status.code() {
+        Code::OutOfRange => status.message().contains("message length too large"),
+        Code::ResourceExhausted => status.message().contains("send message larger than max"),
+        _ => false,
+    }
 }
 
-impl RevisionAssembler {
-    fn add(&mut self, message: WatchResponse) -> Result<WatchBatch, Status> {
-        if message.compact_revision > 0 {
-            return Ok(WatchBatch::Compacted(Revision(message.compact_revision)));
-        }
-        if message.canceled {
-            // The reason is a status as Go prints it: `rpc error: code = Unauthenticated desc = etcdserver: invalid auth token`.
-            let reason = &message.cancel_reason;
-            return Err(Status::cancelled(
-                reason.split_once("desc = ").map_or(&**reason, |(_, text)| text),
-            ));
-        }
-        let is_cut = message.fragment || message.events.is_empty();
-        let mut revisions = Vec::from_iter(self.incomplete.take());
-        for event in message.events {
-            let kv =
-                KeyValue::parse(&event.kv).map_err(|error| Status::data_loss(error.to_string()))?;
-            let (revision, lease, is_delete) =
-                (Revision(kv.mod_revision), kv.lease, event.is_delete);
-            let record = if is_delete {
-                KeyValue { key: kv.key, ..KeyValue::default() }.encode()
-            } else {
-                event.kv
-            };
-            let change = WatchedChange { record, is_delete, lease };
-            match revisions.last_mut() {
-                Some((last, changes)) if *last == revision => changes.push(change),
-                _ => revisions.push((revision, vec![change])),
-            }
-        }
-        self.incomplete = revisions.pop_if(|_| is_cut);
-        Ok(WatchBatch::Revisions(revisions))
+/// etcd never splits a revision between responses, unless a watch asks for fragments.
+fn parse_response(message: WatchResponse) -> Result<WatchBatch, Status> {
+    if message.compact_revision > 0 {
+        return Ok(WatchBatch::Compacted(Revision(message.compact_revision)));
     }
+    if message.canceled {
+        // The reason is a status as Go prints it: `rpc error: code = Unauthenticated desc = etcdserver: invalid auth token`.
+        let reason = &message.cancel_reason;
+        return Err(Status::cancelled(
+            reason.split_once("desc = ").map_or(&**reason, |(_, text)| text),
+        ));
+    }
+    let mut revisions: Vec<(Revision, Vec<WatchedChange>)> = Vec::new();
+    for event in message.events {
+        let kv =
+            KeyValue::parse(&event.kv).map_err(|error| Status::data_loss(error.to_string()))?;
+        let (revision, lease, is_delete) = (Revision(kv.mod_revision), kv.lease, event.is_delete);
+        let record = if is_delete {
+            KeyValue { key: kv.key, ..KeyValue::default() }.encode()
+        } else {
+            event.kv
+        };
+        let change = WatchedChange { record, is_delete, lease };
+        match revisions.last_mut() {
+            Some((last, changes)) if *last == revision => changes.push(change),
+            _ => revisions.push((revision, vec![change])),
+        }
+    }
+    Ok(WatchBatch::Revisions(revisions))
 }
 
 /// The first release of this one's series whose watch is not known to lose events, if this one is older.
@@ -112,22 +116,10 @@ mod tests {
     use crate::Refusal;
 
     #[test]
-    fn a_revision_that_fragments_cut_is_delivered_whole() {
-        let mut assembler = RevisionAssembler::default();
-        let mut deliver = |revisions: &[i64], fragment| {
-            let events = revisions.iter().map(|&mod_revision| etcd_rpc::Event {
-                is_delete: false,
-                kv: KeyValue { key: b"k", mod_revision, ..KeyValue::default() }.encode(),
-            });
-            let message =
-                WatchResponse { events: events.collect(), fragment, ..Default::default() };
-            let WatchBatch::Revisions(whole) = assembler.add(message).unwrap() else { panic!() };
-            whole.iter().map(|(revision, changes)| (revision.0, changes.len())).collect::<Vec<_>>()
-        };
-        assert_eq!(deliver(&[5, 6], true), [(5, 1)]);
-        assert_eq!(deliver(&[6], true), []);
-        assert_eq!(deliver(&[], false), []);
-        assert_eq!(deliver(&[6, 7], false), [(6, 3), (7, 1)]);
+    fn response_above_the_limit_of_etcd_is_too_large() {
+        let text = "trying to send message larger than max (2306881234 vs. 2147483647)";
+        assert!(is_too_large(&Status::resource_exhausted(text)));
+        assert!(!is_too_large(&Status::resource_exhausted("etcdserver: too many requests")));
     }
 
     #[test]
@@ -135,7 +127,7 @@ mod tests {
         let cancel_reason =
             "rpc error: code = Unauthenticated desc = etcdserver: invalid auth token".to_owned();
         let message = WatchResponse { canceled: true, cancel_reason, ..Default::default() };
-        let status = RevisionAssembler::default().add(message).unwrap_err();
+        let status = parse_response(message).unwrap_err();
         let error = Peer::new("127.0.0.1:1".parse().unwrap()).failed(Request::Watch, status);
         assert_eq!(error.refusal(), Some(&Refusal::TokenExpired));
     }

@@ -86,20 +86,24 @@ impl Client {
     }
 
     /// Watches the keys below `range_end` (a zero byte: all keys) from a revision on. The server's
-    /// refusal may come as the stream's first message.
+    /// refusal may come as the stream's first message. A response above `response_bytes_max` ends
+    /// the stream.
+    ///
+    /// It does not ask for fragments: the time that etcd needs to build one is quadratic in its
+    /// number of events.
     pub async fn watch(
         &self,
         range_end: Vec<u8>,
         start_revision: i64,
+        response_bytes_max: usize,
     ) -> Result<Streaming<WatchResponse>, Status> {
-        let create = WatchCreateRequest { key: vec![0], range_end, start_revision, fragment: true };
+        let create = WatchCreateRequest { key: vec![0], range_end, start_revision };
         let requests = tokio_stream::once(WatchRequest { create_request: Some(create) })
             .chain(tokio_stream::pending());
         let mut request = with_token(requests, self.login().as_deref());
         // Without this, a member that is cut off from the others would just be silent.
         request.metadata_mut().insert("hasleader", MetadataValue::from_static("true"));
-        // What etcd has queued before it confirms the watch is not fragmented.
-        let mut grpc = self.ready_grpc().await?.max_decoding_message_size(usize::MAX);
+        let mut grpc = self.ready_grpc().await?.max_decoding_message_size(response_bytes_max);
         let path = PathAndQuery::from_static("/etcdserverpb.Watch/Watch");
         Ok(grpc.streaming(request, path, ProstCodec::default()).await?.into_inner())
     }

@@ -10,7 +10,7 @@ use history::{
 use jiff::Timestamp;
 use repository::{
     Repository,
-    history::{AuthState, Block, BlockIndex, TimelineStart},
+    history::{AuthState, Block, BlockIndex, RevisionRange, TimelineStart},
 };
 use std::{sync::Arc, time::Duration};
 use stores::{Credentials, Secret, Store, StoreOptions};
@@ -60,6 +60,7 @@ impl Rig {
             may_prune: false,
             is_backup_pending: Default::default(),
             backup_slots: Some(Arc::new(Semaphore::new(0))),
+            response_bytes_max: 3 << 20,
         };
         let (running, events) = (std::future::pending().boxed_local(), mpsc::unbounded().1);
         let mut rig = Self { running, events, stop: Arc::default(), job, etcd, s3 };
@@ -104,6 +105,18 @@ impl Rig {
         for object in self.job.target.store.list("").await.unwrap() {
             self.job.target.store.delete(&object.path).await.unwrap();
         }
+    }
+
+    /// Deletes keys of `mebibytes` in one revision, after the capture has stored their creation.
+    async fn delete_at_once(&mut self, mebibytes: usize) -> Revision {
+        for mebibyte in 0..mebibytes {
+            for number in 0..16 {
+                self.etcd.put(&format!("long/{mebibyte}/{number}{}", "x".repeat(64 << 10)), "");
+            }
+            self.write().await;
+        }
+        self.etcd.etcdctl(["del", "--prefix", "long/"]);
+        Revision(self.etcd.revision())
     }
 
     /// Writes a key, and waits for its upload, or for an upload to fail.
@@ -267,4 +280,30 @@ async fn nothing_is_merged_in_a_bucket_that_was_locked_after_its_first_objects()
     rig.run_until(|event| matches!(event, CaptureEvent::BaseMade { .. })).await;
     let catalog = repository.history(&cluster).await.unwrap();
     assert_eq!(catalog.timeline(start.id).unwrap().segments.len(), 2);
+}
+
+/// With fragments, which have at most 2 MiB, no response would exceed the limit.
+#[tokio::test]
+async fn revision_above_the_limit_becomes_one_gap_and_a_new_base() {
+    let mut rig = Rig::new();
+    rig.add_slot();
+    rig.run_until(|event| matches!(event, CaptureEvent::BaseMade { .. })).await;
+    rig.delete_at_once(2).await;
+    rig.write().await;
+    let large = rig.delete_at_once(4).await;
+    rig.run_until(|event| {
+        matches!(event, CaptureEvent::BaseMade { manifest, .. } if manifest.etcd.revision == large)
+    })
+    .await;
+    rig.write().await;
+    // A new watch starts by repeating the last revisions, which include the large one.
+    rig.restart();
+    let written = rig.write().await;
+
+    let repository = Repository::open(rig.job.target.store.clone()).await.unwrap();
+    let catalog = repository.history(&rig.job.cluster).await.unwrap();
+    let [timeline] = &catalog.timelines[..] else { panic!("{:?}", catalog.timelines) };
+    let mut gaps = timeline.list_gaps();
+    gaps.retain(|gap| gap.last <= written);
+    assert_eq!(gaps, [RevisionRange { after: Revision(large.0 - 1), last: large }]);
 }

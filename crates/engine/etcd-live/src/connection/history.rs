@@ -34,6 +34,15 @@ impl AuthFingerprint {
 impl Connection {
     /// Watches all keys from this revision on. A member that loses its leader ends the watch.
     pub async fn watch_all(&self, from: Revision) -> Result<WatchStream, LiveError> {
+        self.watch_all_with_limit(from, usize::MAX).await
+    }
+
+    /// Like [`watch_all`](Self::watch_all), but a response above the limit is not downloaded.
+    pub async fn watch_all_with_limit(
+        &self,
+        from: Revision,
+        response_bytes_max: usize,
+    ) -> Result<WatchStream, LiveError> {
         self.refuse_namespace().await?;
         // A proxy merges watches of the same range, even into one that etcd has cancelled, and then
         // loses events. So this one gets a range of its own, which ends beyond any plausible key.
@@ -43,7 +52,7 @@ impl Connection {
             vec![0]
         };
         let opening = async {
-            let messages = self.client.watch(range_end, from.0).await;
+            let messages = self.client.watch(range_end, from.0, response_bytes_max).await;
             let messages = messages.map_err(|status| self.peer.failed(Request::Watch, status))?;
             WatchStream::open(self.peer.clone(), messages).await
         };

@@ -55,6 +55,10 @@ pub enum CaptureEvent {
     StoppedBehind(Revision),
     /// The capture was stopped with all revisions up to this one, but before etcd had computed their hash.
     StoppedUnproved(Revision),
+    ResponseTooLarge {
+        after: Revision,
+        bytes_max: u64,
+    },
     Hole(RevisionRange),
     Filled(RevisionRange),
     MarkerMissing,
@@ -141,6 +145,7 @@ impl CaptureEvent {
             | Self::Behind { .. }
             | Self::StoppedBehind(_)
             | Self::StoppedUnproved(_)
+            | Self::ResponseTooLarge { .. }
             | Self::Hole(_)
             | Self::MarkerMissing
             | Self::AuthCheckLimited
@@ -220,7 +225,7 @@ impl fmt::Display for CaptureEvent {
             ),
             Self::Behind { endpoint, revisions } => write!(
                 f,
-                "{endpoint} has not delivered {revisions} yet; etcd is slow to send a revision with tens of thousands of keys"
+                "{endpoint} has not delivered {revisions} yet; the member or the network may be slow, or a revision very large"
             ),
             Self::StoppedBehind(revision) => write!(
                 f,
@@ -229,6 +234,11 @@ impl fmt::Display for CaptureEvent {
             Self::StoppedUnproved(revision) => write!(
                 f,
                 "history is recorded up to revision {revision}, but the request for its hash timed out; the next capture or backup will record one"
+            ),
+            Self::ResponseTooLarge { after, bytes_max } => write!(
+                f,
+                "skipping the changes after revision {after}: etcd sends them in one response that exceeds {}; history continues with a new base backup",
+                humanize_bytes(*bytes_max)
             ),
             Self::Hole(revisions) => write!(
                 f,

@@ -2,13 +2,16 @@ use crate::HistoryAccess;
 use codec::Identities;
 use data_dir::StoppedMember;
 use etcd_live::{Connector, Endpoint};
-use repository::{ClusterName, Repository};
+use repository::{ClusterName, Repository, history::BLOCK_BYTES_MAX};
 use std::{
     hash::{DefaultHasher, Hash, Hasher},
     sync::Arc,
     time::Duration,
 };
 use tokio::sync::{Semaphore, watch};
+
+/// A revision must fit into one block, with the revisions before it and the overhead of encryption.
+const RESPONSE_BYTES_MAX: usize = BLOCK_BYTES_MAX - (16 << 20);
 
 /// What is captured, and where it goes.
 #[derive(Clone)]
@@ -39,6 +42,8 @@ pub struct CaptureJob {
     /// Limits concurrent backups across captures. A capture holds one permit while it creates a
     /// base or fills a gap.
     pub backup_slots: Option<Arc<Semaphore>>,
+    /// The largest watch response that is recorded. A larger one becomes a gap.
+    pub response_bytes_max: usize,
 }
 
 /// What a user can choose of a capture.
@@ -126,6 +131,7 @@ impl CaptureJob {
             options,
             is_backup_pending: watch::Sender::default(),
             backup_slots: None,
+            response_bytes_max: RESPONSE_BYTES_MAX,
         }
     }
 

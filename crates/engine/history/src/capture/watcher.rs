@@ -6,7 +6,7 @@ use super::{
     recording::{Divergence, Observation, Recording, RecordingEnd},
 };
 use crate::{Change, RevisionChanges};
-use etcd_live::{Connection, Endpoint, LiveError, Refusal, WatchBatch, WatchedChange};
+use etcd_live::{Connection, Endpoint, LiveError, Refusal, WatchBatch, WatchStream, WatchedChange};
 use etcd_schema::MemberId;
 use futures::{StreamExt, stream};
 use repository::history::RevisionRange;
@@ -24,7 +24,7 @@ const STANDBY_PROBE_EVERY: Duration = Duration::from_secs(5);
 /// After so many probes, a watch that is behind and delivers nothing is warned of.
 const STALLED_PROBES_TOLD: u32 = 40;
 
-/// After so many it is opened anew. That must not come early: etcd may need minutes to cut a huge revision into fragments, and
+/// After so many it is opened anew. That must not come early: a huge response may need minutes on a slow link, and
 /// would begin again.
 const STALLED_PROBES_MAX: u32 = 3600;
 
@@ -140,7 +140,10 @@ impl MemberWatcher<'_> {
         let (capture, connection, after) =
             (self.recording.capture, self.connection(), self.delivered());
         let mut from = Revision(after.0 - 1).max(Revision::FIRST);
-        let mut stream = connection.watch_all(from).await?;
+        let mut stream = self.watch_from(from).await?;
+        // Whether the next response starts with revisions that are already recorded.
+        let mut is_repeating = true;
+        let mut discarded = from;
         capture
             .troubles
             .borrow_mut()
@@ -155,15 +158,30 @@ impl MemberWatcher<'_> {
                     if from < compacted && compacted <= self.delivered() =>
                 {
                     from = self.delivered();
+                    discarded = from;
                     self.recording.is_joined.send_replace(true);
                     drop(stream);
-                    stream = self.connection().watch_all(from).await?;
+                    stream = self.watch_from(from).await?;
                     continue;
                 }
                 WatchBatch::Compacted(compacted) => return Ok(WatchEnd::Lost(compacted)),
+                WatchBatch::TooLarge => {
+                    drop(stream);
+                    // The repeated revisions may be the cause, so try without them first.
+                    if !is_repeating {
+                        self.skip_response().await?;
+                    }
+                    is_repeating = false;
+                    discarded = self.delivered();
+                    from = discarded.saturating_add(1);
+                    self.recording.is_joined.send_replace(true);
+                    stream = self.watch_from(from).await?;
+                    continue;
+                }
             };
+            is_repeating &= revisions.is_empty();
             let received = Instant::now().into_std();
-            revisions.retain(|(revision, _)| *revision > from);
+            revisions.retain(|(revision, _)| *revision > discarded);
             let (before, mut delivered) = (self.delivered(), self.delivered());
             let behind_gap = cut_at_gap(&mut revisions, &mut delivered);
             if ttls_since.elapsed() > TTL_REMEMBERED {
@@ -186,6 +204,28 @@ impl MemberWatcher<'_> {
                 None => {}
             }
         }
+    }
+
+    async fn watch_from(&self, from: Revision) -> Result<WatchStream, LiveError> {
+        let limit = self.recording.capture.job.response_bytes_max;
+        self.connection().watch_all_with_limit(from, limit).await
+    }
+
+    /// Moves past a response that is too large. Its revisions are unknown, so the gap reaches the
+    /// cluster's current revision.
+    async fn skip_response(&self) -> Result<(), LiveError> {
+        let (recording, after) = (self.recording, self.delivered());
+        let newest = recording.ask_newest(&self.connection()).await?.revision;
+        let mut skipped = recording.last_revision();
+        // If the other watcher is ahead, it has recorded or skipped some of them.
+        if skipped <= after {
+            let bytes_max = recording.capture.job.response_bytes_max as u64;
+            (recording.capture.tell)(CaptureEvent::ResponseTooLarge { after, bytes_max });
+            recording.observe(Observation::Lost(newest)).await;
+            skipped = newest;
+        }
+        recording.delivered.borrow_mut().insert(self.member, skipped);
+        Ok(())
     }
 
     /// Adds the TTLs of leases that are new. One that cannot be had does not hold up the changes for long.
