@@ -225,6 +225,8 @@ pub struct StoreSurvey {
     pub last_scheduled: Option<Timestamp>,
     /// What the verdict is based on.
     pub evidence: Evidence,
+    /// When the oldest backup was started.
+    pub oldest_backup: Option<Timestamp>,
     /// The last drill that passed, and then the last drill if it failed.
     pub drills: Vec<DrillResult>,
     /// Whether the store refuses a second creation; without, two daemons are kept apart as well as can be, no better.

@@ -257,6 +257,8 @@ impl ClusterRunner {
         let latest =
             self.shared.clock.now().saturating_add(SLOT_AHEAD_MAX).unwrap_or(Timestamp::MAX);
         let survey = self.unless_stopped(self.survey(repository)).await.flatten()?;
+        // The survey may show that a verification or a drill was missed.
+        self.shared.board.wake_runner(&self.plan.cluster);
         let mut done = survey.last_scheduled.filter(|slot| *slot <= latest);
         // Another cluster with this name may have marked it as done.
         if let Some(slot) = done

@@ -314,3 +314,25 @@ async fn a_reload_keeps_a_queued_backup_without_catch_up() {
         assert_eq!(world.jobs.backups.lock().unwrap().len(), backups);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn best_effort_drill_is_missed_only_if_backups_precede_its_slot() {
+    let clock = Arc::new(Wall(Instant::now()));
+    let world = World { jobs: Arc::default(), board: Arc::default(), clock };
+    let (finished, revision) = (world.clock.now(), units::Revision(1));
+    let name = BackupId::new(1, finished);
+    world.jobs.survey.lock().unwrap().evidence.last_backup =
+        Some(status::LastBackup { name, revision, finished, bytes: 1, stored_bytes: 1 });
+    for (oldest, drills) in [("2026-01-01T09:30:00Z", 0), ("2026-01-01T08:30:00Z", 1)] {
+        world.jobs.survey.lock().unwrap().oldest_backup = oldest.parse().ok();
+        let plan =
+            ClusterPlan { is_drill_best_effort: true, ..world.add_cluster("prod", &["disk"]) };
+        let (directive, told) = watch::channel(RunnerDirective::Run);
+        let runner = ClusterRunner::new(plan, Arc::new(world.make_context()), told);
+        let running = tokio::spawn(runner.run());
+        tokio::time::sleep(Duration::from_mins(10)).await;
+        directive.send_replace(RunnerDirective::GiveWay);
+        running.await.unwrap();
+        assert_eq!(world.jobs.drills.load(Ordering::Relaxed), drills, "{oldest}");
+    }
+}

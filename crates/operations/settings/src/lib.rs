@@ -311,8 +311,7 @@ pub struct DrillSettings {
     #[serde(default, deserialize_with = "emptied::or_default")]
     pub at: PointChoice,
     /// Skip a drill without an alarm if it cannot run, if the database exceeds 1 GiB, or if the
-    /// host is short of memory. A missed drill is not run later. `lifeboat init` sets this.
-    /// Default: `false`.
+    /// host is short of memory. `lifeboat init` sets this. Default: `false`.
     #[serde(default, deserialize_with = "emptied::or_default")]
     pub best_effort: bool,
     /// The etcd binary. Default: one of the cluster's version, found on this host.
@@ -576,19 +575,16 @@ impl VerifySettings {
     /// The instants at which checks are due.
     pub fn schedule(&self) -> Result<Schedule, ScheduleError> {
         let mut schedule = Schedule::new(&self.cron, &self.time_zone)?;
-        // The next check reads what a missed one would have read.
+        // Only the repository shows whether one was missed, so the daemon decides that.
         schedule.catch_up = false;
         Ok(schedule)
     }
 }
 
 impl DrillSettings {
-    /// The times at which drills are due. The latest missed one is run later, unless they are
-    /// best-effort: a daemon often starts during a recovery, when the host is busiest.
+    /// The times at which drills are due. The latest missed one is run later.
     pub fn schedule(&self) -> Result<Schedule, ScheduleError> {
-        let mut schedule = Schedule::new(&self.schedule, &default_time_zone())?;
-        schedule.catch_up = !self.best_effort;
-        Ok(schedule)
+        Schedule::new(&self.schedule, &default_time_zone())
     }
 }
 

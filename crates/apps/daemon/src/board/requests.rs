@@ -2,6 +2,7 @@
 
 use super::StatusBoard;
 use crate::jobs::StoreSurvey;
+use jiff::Timestamp;
 use repository::{BackupId, ClusterName};
 use std::{
     collections::BTreeMap,
@@ -38,7 +39,7 @@ impl StatusBoard {
         self.runners().entry(cluster.to_string()).or_default().subscribe()
     }
 
-    pub(super) fn wake_runner(&self, cluster: &ClusterName) {
+    pub(crate) fn wake_runner(&self, cluster: &ClusterName) {
         if let Some(runner) = self.runners().get(cluster.as_str()) {
             runner.send_replace(());
         }
@@ -112,6 +113,19 @@ impl StatusBoard {
     /// Marks the request for a backup as served, and returns whether there was one.
     pub(crate) fn close_backup_request(&self, cluster: &ClusterName, repository: &str) -> bool {
         self.with_requests(cluster, repository, |it| std::mem::take(&mut it.is_backup_open))
+    }
+
+    /// Whether the last successful verification, or else the last backup, precedes `slot`. False
+    /// until a survey has found a backup.
+    pub(crate) fn has_missed_verification(
+        &self,
+        cluster: &ClusterName,
+        repository: &str,
+        slot: Timestamp,
+    ) -> bool {
+        self.update(cluster, repository, |state| {
+            state.verified.or(state.last_success).is_some_and(|last| last < slot)
+        })
     }
 
     pub(crate) fn request_verification(

@@ -147,6 +147,7 @@ impl LiveJobs {
         let (settings, now) = (self.cluster(cluster)?.clone(), self.clock.now());
         let facts = reader.read(&repository, cluster, now).await.map_err(|e| Failure::from(&e))?;
         let drills = drill::read_results(&facts.drills, &repository, cluster).await;
+        let oldest_backup = facts.listing.backups.iter().map(|it| it.manifest.started).min();
         let place = place.clone();
         let evidence = spawn_blocking(move || {
             let expected = Expectations::configured(&settings, &place.section);
@@ -163,6 +164,7 @@ impl LiveJobs {
         Ok(StoreSurvey {
             last_scheduled: claim.and_then(|claim| claim.last_scheduled),
             evidence,
+            oldest_backup,
             drills,
             create_only,
         })

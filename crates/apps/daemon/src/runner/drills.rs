@@ -49,15 +49,22 @@ impl ClusterRunner {
         let (cluster, board, clock) = (&self.plan.cluster, &self.shared.board, &self.shared.clock);
         let turn = async {
             let permit = self.shared.drills.acquire().await;
-            self.survey(repository).await;
-            (permit, self.shared.jobs.has_passed_drill(cluster, repository, slot).await)
+            let survey = self.survey(repository).await;
+            (permit, survey, self.shared.jobs.has_passed_drill(cluster, repository, slot).await)
         };
-        let Some((_permit, has_passed)) = self.unless_stopped(turn).await else { return };
+        let Some((_permit, survey, has_passed)) = self.unless_stopped(turn).await else { return };
         if self.is_stopped() {
             return;
         }
         if has_passed {
             return tracing::info!(%cluster, repository, "drill skipped: one has passed since it was due");
+        }
+        // A new setup has missed nothing, and `init` is running its first drill at this time.
+        let is_new_setup = survey.is_some_and(|survey| {
+            survey.drills.is_empty() && survey.oldest_backup.is_none_or(|oldest| oldest > slot)
+        });
+        if self.plan.is_drill_best_effort && slot < self.started && is_new_setup {
+            return;
         }
         tracing::info!(%cluster, repository, %slot, "drill started");
         let (started, mut directive) = (clock.now(), self.directive.clone());

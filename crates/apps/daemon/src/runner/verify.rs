@@ -2,6 +2,7 @@
 
 use super::{ClusterRunner, WAKE, catch_panic, time_until};
 use crate::hooks::HookMessage;
+use jiff::Timestamp;
 use jobs::verify::VerifyScope;
 use settings::{HookEvent, schedule::Due};
 use std::time::Duration;
@@ -19,6 +20,7 @@ impl ClusterRunner {
                     board.close_verification_request(cluster, repository, id);
                 }
             }
+            self.verify_if_missed().await;
             if let Some(wait) = self.verify_if_due().await {
                 self.sleep_until_request(wait.min(WAKE), &mut requests).await;
             }
@@ -28,6 +30,28 @@ impl ClusterRunner {
     /// Whether verification is configured, but has never succeeded in this repository.
     pub(super) fn lacks_verification(&self, repository: &str) -> bool {
         self.plan.verify.is_some() && !self.shared.board.is_verified(&self.plan.cluster, repository)
+    }
+
+    /// Runs the last verification that was due before this runner started, unless one has
+    /// succeeded since.
+    async fn verify_if_missed(&self) {
+        let Some((schedule, scope)) = &self.plan.verify else { return };
+        let Some(slot) = schedule.at_or_before(self.started) else { return };
+        let (cluster, board) = (&self.plan.cluster, &self.shared.board);
+        for repository in &self.plan.repositories {
+            if board.verification_slot(cluster, repository) < Some(slot)
+                && board.has_missed_verification(cluster, repository, slot)
+            {
+                self.verify_slot(repository, scope, slot).await;
+            }
+        }
+    }
+
+    async fn verify_slot(&self, repository: &str, scope: &VerifyScope, slot: Timestamp) {
+        self.verify(repository, scope.clone()).await;
+        if !self.is_stopped() {
+            self.shared.board.record_verification_slot(&self.plan.cluster, repository, slot);
+        }
     }
 
     /// Runs the scheduled verification, or returns how long it is not due.
@@ -46,10 +70,7 @@ impl ClusterRunner {
         };
         for repository in repositories() {
             if board.verification_slot(cluster, repository).is_none_or(|done| done < slot) {
-                self.verify(repository, scope.clone()).await;
-                if !self.is_stopped() {
-                    board.record_verification_slot(cluster, repository, slot);
-                }
+                self.verify_slot(repository, scope, slot).await;
             }
         }
         None

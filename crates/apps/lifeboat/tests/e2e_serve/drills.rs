@@ -1,5 +1,7 @@
 //! Scheduled drills, as metrics, hooks and `status` show them.
 
+use repository::{Repository, drills::DrillReport};
+use serde_json::Value;
 use testbed::{Cluster, Etcd, Security, until};
 
 use crate::e2e_serve::{Daemon, Settings, lifeboat, minutes_ago, text};
@@ -157,4 +159,51 @@ http: {{listen: '127.0.0.1:0'}}
         daemon.wait_for_log("cannot read the manifest of the latest backup");
         daemon.stop();
     }
+}
+
+#[test]
+fn verification_and_best_effort_drill_that_were_missed_run_at_the_next_start() {
+    let cluster = Cluster::builder(Etcd::V3_6).security(Security::Plain).members(1).start();
+    cluster.put("key", "value");
+    let etcd = Etcd::V3_6.server();
+    let yaml = |slot: &str| {
+        format!(
+            "clusters:
+- {{name: c, endpoints: ['{}'], repositories: [disk], schedule: {{cron: '{slot}', catch-up: false}},
+   verify: {{cron: '{slot}', sample: 1/1}}, drill: {{schedule: '{slot}', best-effort: true, etcd: {etcd:?}}}}}
+repositories: [{{name: disk, url: FOLDER/disk}}]
+spool: FOLDER/spool
+http: {{listen: '127.0.0.1:0'}}
+",
+            cluster.client_url(0),
+        )
+    };
+    let settings = Settings::new(&yaml(&minutes_ago(60)));
+    let file = settings.file();
+    for command in ["backup", "verify"] {
+        lifeboat().run([command, "--config", text(&file)]).ok();
+    }
+    // Date the verification, and a drill that passed, before the last slot.
+    let (long_ago, checks) = ("2026-01-01T00:00:00Z", settings.path("disk/c/checks"));
+    let record = checks.read_dir().unwrap().next().unwrap().unwrap().path();
+    let mut check: Value = serde_json::from_slice(&std::fs::read(&record).unwrap()).unwrap();
+    check["at"] = long_ago.into();
+    std::fs::write(record, check.to_string()).unwrap();
+    let started = long_ago.parse().unwrap();
+    let mut report = DrillReport::new("c".parse().unwrap(), String::new(), String::new(), started);
+    report.passed = true;
+    tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(async {
+        let repository = Repository::open(stores::Store::local(settings.path("disk"))).await;
+        repository.unwrap().store_drill(&report).await.unwrap();
+    });
+
+    let mut daemon = Daemon::start(&settings);
+    daemon.wait_for_log("sound=1");
+    daemon.wait_for_log("drill passed");
+    daemon.stop();
+
+    let mut daemon = Daemon::start(&settings);
+    daemon.wait_for_log("drill skipped: one has passed");
+    daemon.stop();
+    assert_eq!(checks.read_dir().unwrap().count(), 2, "nothing was missed this time");
 }
