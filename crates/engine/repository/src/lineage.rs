@@ -118,6 +118,13 @@ impl Manifest {
     pub fn position(&self) -> Timestamp {
         self.lineage.as_ref().map_or(self.started, |record| record.position)
     }
+
+    /// Whether Lifeboat has restored the cluster since the previous backup.
+    pub fn is_first_after_restore(&self) -> bool {
+        let origin = self.etcd.profile.as_ref().and_then(|profile| profile.restore);
+        let relation = self.lineage.as_ref().map(|record| record.relation);
+        origin.is_some() && relation == Some(Relation::Restored)
+    }
 }
 
 /// What a repository knows of losses besides its manifests.

@@ -199,7 +199,13 @@ impl PrinterState {
                 let mut deletions =
                     losses.flat_map(|losses| losses.list_deletions(&manifest, manifest.finished));
                 if let Some(loss) = deletions.find(|loss| loss.after.backup == manifest.id) {
-                    warning!("{loss}\nhelp: {}", self.help(&loss.advice(), repository));
+                    let help = self.help(&loss.advice(), repository);
+                    // The user has chosen to restore a point with fewer keys.
+                    if manifest.is_first_after_restore() {
+                        stderr_line!("note: {loss}\nhelp: {help}");
+                    } else {
+                        warning!("{loss}\nhelp: {help}");
+                    }
                 }
             }
             Event::RevisionFell { repository, fallen } => {

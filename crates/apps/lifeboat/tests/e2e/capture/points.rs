@@ -199,3 +199,24 @@ fn a_mark_has_the_writes_that_its_capture_was_behind_with() {
     assert!(marking.wait().unwrap().success());
     assert_eq!(read_status(&cluster)["marks"]["late"]["revision"], cluster.revision());
 }
+
+#[test]
+fn first_backup_after_a_restore_has_no_warning_but_that_of_another_cluster_has() {
+    let start = || Cluster::builder(Etcd::V3_6).members(1).security(Security::Plain).start();
+    let (mut cluster, stranger) = (start(), start());
+    let backup = format!("backup -w json --endpoints {}", cluster.endpoints());
+    cluster.put("early", "key");
+    let early = run(&cluster, &backup).ok().json()["results"][0]["manifest"]["id"].take();
+    let mut writer = testbed::Workload::new(&cluster, 1);
+    (0..300).for_each(|number| writer.put(&format!("later/{number}"), b"value"));
+    run(&cluster, &backup).ok();
+
+    restore_in_place(&mut cluster, "latest");
+    run(&cluster, &backup).ok();
+    restore_in_place(&mut cluster, early.as_str().unwrap());
+    run(&cluster, &backup).ok().stderr_has(&["note: most keys are gone"]);
+
+    run(&cluster, &format!("backup --endpoints {}", stranger.endpoints()))
+        .code_is(6)
+        .stderr_has(&["two clusters share one name"]);
+}
