@@ -12,11 +12,15 @@
 //!
 //! `<member ID>.rolled-back` records that a user has rolled back the restore that created this
 //! member. The return to the earlier data is then not a loss. Earlier releases ignore it too.
+//!
+//! The notes of [pruned](crate::prune) backups are stored here as well, so that they need no listing
+//! of their own.
 
 use crate::{
     BackupId, ClusterName, Manifest,
     lineage::Annotations,
     listing::{Listing, Target},
+    prune::PRUNED_SUFFIX,
     repository::{FORMAT, Repository, RepositoryError, accept_existing, create_json},
 };
 use jiff::Timestamp;
@@ -146,11 +150,12 @@ impl Repository {
         Ok(create_json(self.store(), &path, &note).await.or_else(accept_existing)?)
     }
 
-    /// What the notes record. The losses of pins are not included.
+    /// What the notes record, and the backups that are noted as pruned. The losses of pins are not
+    /// included.
     pub(crate) async fn list_notes(
         &self,
         cluster: &ClusterName,
-    ) -> Result<Annotations, RepositoryError> {
+    ) -> Result<(Annotations, Vec<BackupId>), RepositoryError> {
         let prefix = notes_folder(cluster);
         let entries = self.store().list(&prefix).await?;
         let stems = |suffix: &'static str| {
@@ -160,12 +165,13 @@ impl Repository {
                 .collect::<Vec<_>>()
         };
         let backups = |suffix| stems(suffix).iter().filter_map(|stem| stem.parse().ok()).collect();
-        Ok(Annotations {
+        let annotations = Annotations {
             confirmed: backups(".json"),
             confirmed_alone: backups(ALONE_SUFFIX),
             rolled_back: stems(ROLLED_BACK_SUFFIX).into_iter().map(str::to_owned).collect(),
             pinned: Vec::new(),
-        })
+        };
+        Ok((annotations, backups(PRUNED_SUFFIX)))
     }
 }
 
@@ -200,6 +206,6 @@ impl Listing {
     }
 }
 
-fn notes_folder(cluster: &ClusterName) -> String {
+pub(crate) fn notes_folder(cluster: &ClusterName) -> String {
     format!("{cluster}/anew/")
 }

@@ -54,6 +54,8 @@ pub struct Listing {
     pub pins: Pins,
     /// The pins whose backup no longer exists. Pruning never leaves one.
     pub vanished: Vec<(PinName, BackupId)>,
+    /// The backups that Lifeboat has deleted or tried to, while another object still names them.
+    pub pruned: Vec<BackupId>,
     /// The backups with which the cluster began anew, as somebody has said; they may be gone.
     pub began_anew: Vec<BackupId>,
     /// The first backup after each loss that was confirmed without the changes before it.
@@ -365,7 +367,7 @@ impl Repository {
         window: Option<SearchWindow<'_>>,
     ) -> Result<Listing, RepositoryError> {
         let prefix = backups_folder(cluster);
-        let (entries, checks, notes) = futures::try_join!(
+        let (entries, checks, (notes, pruned)) = futures::try_join!(
             async {
                 self.store().list_by_pages(&prefix, page_ends).await.map_err(RepositoryError::from)
             },
@@ -442,6 +444,7 @@ impl Repository {
             unreadable,
             pins,
             vanished,
+            pruned,
             began_anew,
             confirmed_alone,
             rolled_back,

@@ -16,11 +16,13 @@
 //! * What cannot be read stays, and so does everything while a pin cannot be read.
 
 mod error;
+mod notes;
 mod safeguards;
 mod sweep;
 mod unattended;
 
 pub use error::PruneError;
+pub(crate) use notes::PRUNED_SUFFIX;
 pub use unattended::UnattendedPruner;
 
 use crate::{
@@ -352,7 +354,13 @@ impl PrunePlan {
         // Segments go in parallel, so a concurrent verification sees gaps. Pruning does not depend on
         // these notes, and one that is left behind goes with a later run.
         let _ = write_notes(repository, &again.interim_notes).await;
+        let removed = again.removals().filter(|id| planned.contains(id)).collect();
+        let are_removals_noted = notes::note_pruned(repository, &again.listing, &removed).await;
         let mut report = again.delete(repository, &planned).await;
+        if !are_removals_noted {
+            notes::note_pruned(repository, &again.listing, &removed).await;
+        }
+        notes::delete_unused(repository, &again.listing).await;
         if !is_noted {
             report.failed.extend(again.note_gaps(repository).await.err());
         }
@@ -486,6 +494,8 @@ impl Repository {
         if !pins.is_empty() {
             return Err(PruneError::Pinned { id, pins });
         }
+        notes::delete_unused(self, &listing).await;
+        notes::note_pruned(self, &listing, &BTreeSet::from([id])).await;
         let sweep = Sweep::new(self, cluster, now);
         let left = listing.orphans.iter().find(|orphan| orphan.id == id);
         Ok(match (listing.get(id), left) {

@@ -86,7 +86,7 @@ pub(crate) fn check_name(
 }
 
 /// Finds backups that recent manifests and verifications name, and that are gone although the
-/// policy keeps them.
+/// policy keeps them and Lifeboat has not deleted them.
 pub(crate) fn check_vanished(
     listing: &Listing,
     policy: &Policy,
@@ -100,6 +100,7 @@ pub(crate) fn check_vanished(
     gone.extend(manifests.filter(|it| is_recent(it.finished)).filter_map(|it| it.previous));
     gone.retain(|id| {
         listing.get(*id).is_none()
+            && !listing.pruned.contains(id)
             && listing.unreadable.iter().all(|folder| folder.id != *id)
             && listing.checks.iter().all(|check| !check.damaged.contains(id))
     });
@@ -140,7 +141,7 @@ pub(crate) fn check_vanished(
             kept.first()?.id
         ),
         advise!(
-            "unless you pruned them yourself, check what else deletes from the store, such as a lifecycle rule or a host with another `retention`; this warning ends within seven days"
+            "unless you deleted them yourself, check what else deletes from the store, such as a lifecycle rule; this warning ends within seven days"
         ),
     ))
 }

@@ -43,6 +43,7 @@ fn list(manifests: &[Manifest], annotations: &Annotations) -> Listing {
         unreadable: Vec::new(),
         pins: crate::keep::Pins::default(),
         vanished: Vec::new(),
+        pruned: Vec::new(),
         began_anew: confirmed,
         confirmed_alone,
         rolled_back: annotations.rolled_back.clone(),

@@ -391,6 +391,36 @@ async fn a_backup_that_retention_keeps_must_not_disappear() {
 }
 
 #[tokio::test]
+async fn backup_that_lifeboat_deleted_has_not_vanished_whatever_the_reason() {
+    const KEEP_ALL: Option<&str> = Some("retention: {keep-last: 9}");
+    let prod = "prod".parse().unwrap();
+    let prune = async |stored: &Stored, keep_last| {
+        let (repository, policy) = (&stored.repository, Policy { keep_last, ..Policy::default() });
+        let plan = PrunePlan::new(repository, &prod, &policy, before(0), PruneOptions::default());
+        plan.await.unwrap().execute(repository).await.unwrap().removed
+    };
+    let stored = Stored::new().await;
+    let unverified = stored.backup_with(50, &[json!({"verification": {"tree": false}})]);
+    let second = stored.backup_with(40, &[json!({"previous": unverified})]);
+    assert_eq!(prune(&stored, 9).await, [unverified]);
+    assert_eq!(stored.findings(KEEP_ALL).await, OK, "the policy keeps only verified backups");
+
+    let third = stored.backup_with(30, &[json!({"previous": second})]);
+    assert_eq!(prune(&stored, 1).await, [second]);
+    assert_eq!(stored.findings(KEEP_ALL).await, OK, "it was pruned with another policy");
+
+    let fourth = stored.backup_with(20, &[json!({"previous": third})]);
+    stored.repository.remove(&prod, fourth, before(0)).await.unwrap();
+    let fifth = stored.backup_with(10, &[json!({"previous": fourth})]);
+    assert_eq!(stored.findings(KEEP_ALL).await, OK, "it was deleted by name");
+    assert_eq!(stored.repository.backups(&prod).await.unwrap().pruned, [second, fourth]);
+
+    stored.backup_with(5, &[json!({"previous": fifth})]);
+    fs::remove_dir_all(stored.root.path().join(format!("prod/snapshots/{fifth}"))).unwrap();
+    assert_eq!(stored.findings(KEEP_ALL).await, ["(backup_vanished)"]);
+}
+
+#[tokio::test]
 async fn pruned_base_with_a_later_name_has_not_vanished() {
     // The base took the same second as the backup, so it got the name of the next one.
     let stored = Stored::new().await;
