@@ -1,5 +1,6 @@
 //! What is known of every cluster in every repository: for metrics, for `/status`, and to see what is stale.
 
+mod comparison;
 mod drills;
 mod errors;
 mod queue;
@@ -14,6 +15,7 @@ use crate::{
     jobs::{DrillResult, MadeBackup, StoreSurvey},
     metrics::{ClusterLabels, FailureLabels, Metrics, PlaceLabels},
 };
+use comparison::ComparisonState;
 use errors::{OpenErrors, Work};
 use jiff::{SignedDuration, Timestamp};
 use jobs::{Failure, FailureReason, capture::CaptureSummary, verify::VerifyReport};
@@ -24,7 +26,7 @@ use requests::Requests;
 use serde::Serialize;
 use stalls::Stalls;
 use status::{
-    Check, ClusterStatus, Evidence, Expectations, Finding, FindingKind, LastBackup, Severity,
+    Check, ClusterStatus, Evidence, Expectations, Finding, FindingKind, Lag, LastBackup, Severity,
 };
 use std::{
     collections::BTreeMap,
@@ -112,6 +114,8 @@ pub struct PlaceStatus {
     #[serde(skip)]
     requests: Requests,
     #[serde(skip)]
+    comparison: ComparisonState,
+    #[serde(skip)]
     queue: QueueState,
     #[serde(skip)]
     settings: Arc<PlaceSettings>,
@@ -175,6 +179,7 @@ pub struct StatusLine {
     cluster: String,
     repository: String,
     protected: Option<bool>,
+    lag: Option<Lag>,
     checks: Vec<Check>,
     attention: Vec<Finding>,
     notes: Vec<String>,
@@ -234,7 +239,7 @@ impl StatusBoard {
     /// What a repository has.
     pub fn record_survey(&self, cluster: &ClusterName, repository: &str, survey: &StoreSurvey) {
         self.update(cluster, repository, |state| {
-            state.evidence = survey.evidence.clone();
+            state.evidence.renew(survey.evidence.clone());
             state.figures.create_only = Some(survey.create_only);
             if let Some(latest) = survey.evidence.last_backup {
                 state.record_latest(latest);
@@ -293,6 +298,7 @@ impl StatusBoard {
         self.update(cluster, repository, |state| {
             (state.is_store_reachable, state.is_store_rejecting) = (Some(true), false);
             state.failing = None;
+            state.comparison.failure = None;
             state.error.record(Work::Backup, None);
             state.error.record(Work::Survey, None);
         });
@@ -562,6 +568,7 @@ impl StatusBoard {
             cluster: place.cluster.clone(),
             repository: place.repository.clone(),
             protected: state.verdict.as_ref().map(|verdict| verdict.protected),
+            lag: state.verdict.as_ref().and_then(|verdict| verdict.lag),
             checks: state.verdict.iter().flat_map(|verdict| verdict.checks.clone()).collect(),
             attention: state.verdict.iter().flat_map(|verdict| verdict.attention.clone()).collect(),
             notes: state.verdict.iter().flat_map(|verdict| verdict.notes.clone()).collect(),

@@ -131,11 +131,14 @@ fn router(served: Served) -> Router {
 }
 
 async fn metrics(State(served): State<Served>, headers: HeaderMap) -> impl IntoResponse {
-    let metrics = served.board.render_metrics(jiff::Timestamp::now());
+    let now = jiff::Timestamp::now();
+    served.board.renew_verdicts(now);
+    let metrics = served.board.render_metrics(now);
     metrics_response(metrics, &headers)
 }
 
 async fn status(State(served): State<Served>) -> impl IntoResponse {
+    served.board.renew_verdicts(jiff::Timestamp::now());
     let json = serde_json::to_string(&served.board.status_lines()).expect("plain data");
     ([(header::CONTENT_TYPE, "application/json")], json)
 }

@@ -19,8 +19,9 @@ use repository::{
     ClusterName,
     drills::{DrillCause, DrillReport},
     prune::PruneReport,
+    reports::WriterReport,
 };
-use status::{Evidence, LastBackup};
+use status::{Evidence, LastBackup, RunningCluster};
 use std::{sync::Arc, time::Duration};
 use tokio::sync::{Semaphore, watch};
 
@@ -96,6 +97,21 @@ pub trait DaemonJobs: Send + Sync + 'static {
         _since: Timestamp,
     ) -> BoxFuture<'a, Option<bool>> {
         Box::pin(async { Some(true) })
+    }
+
+    /// Asks the cluster how far it has come, without a request to a store.
+    fn probe<'a>(&'a self, _cluster: &'a ClusterName) -> BoxFuture<'a, Option<RunningCluster>> {
+        Box::pin(async { None })
+    }
+
+    /// Stores what only this daemon knows, for other front ends.
+    fn store_report<'a>(
+        &'a self,
+        _cluster: &'a ClusterName,
+        _repository: &'a str,
+        _report: &'a WriterReport,
+    ) -> BoxFuture<'a, Result<(), Failure>> {
+        Box::pin(async { Ok(()) })
     }
 
     /// Whether a member of the cluster can be asked for a snapshot. Much cheaper than a backup.

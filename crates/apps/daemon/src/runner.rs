@@ -390,6 +390,7 @@ impl ClusterRunner {
             }
             Err(failure) => {
                 board.record_failure(cluster, repository, &failure);
+                board.record_obstacle(cluster, repository, &failure, self.shared.clock.now());
                 // After other failures of the store, the probes are surveys.
                 if !failure.retryable {
                     board.request_survey(cluster, repository);

@@ -302,7 +302,8 @@ impl Daemon {
         for cluster in &self.settings.clusters {
             for name in &cluster.repositories {
                 let Some(repository) = self.settings.repository(name) else { continue };
-                let expected = Expectations::configured(cluster, repository);
+                let mut expected = Expectations::configured(cluster, repository);
+                expected.writer.clone_from(&expected.host);
                 let retention = self.settings.retention(cluster, name);
                 let settings = PlaceSettings {
                     verify_interval: expected.verify.as_ref().and_then(|it| it.period(now)),

@@ -24,15 +24,16 @@ use status::{
     format_recovery_time, read_status,
 };
 use std::{
+    cmp::Reverse,
     collections::{BTreeMap, BTreeSet},
     path::{Path, PathBuf},
 };
 
 /// Show whether each cluster is protected
 ///
-/// Prints how far each cluster can be restored, its last backup, verification and
-/// drill, and what needs attention. Needs no private key and does not contact etcd.
-/// With a config file, checks every configured cluster against its own settings.
+/// Prints what a restore would lose now, the last backup, verification and drill,
+/// and what needs attention. Needs no private key. With a config file, compares each
+/// running cluster with its backups; otherwise uses what the writers have reported.
 /// Exits with 1 if a cluster is not protected, with 3 if the cause is damage, and
 /// with 4 if a repository is unreachable.
 ///
@@ -100,7 +101,8 @@ impl StatusArgs {
             stderr_text!("{details}");
         } else if !is_quiet() || !details.is_empty() {
             // Monitoring systems show the first line of stdout, and ignore stderr.
-            let (summary, table) = (summarize(&report, &denied), align(rows));
+            let (summary, table) =
+                (summarize(&report, &denied), align(rows) + &render_lag(&report));
             let separator = if details.is_empty() { "" } else { "\n" };
             output::print_result(&format!("{summary}\n\n{table}{separator}{details}"))?;
         }
@@ -260,6 +262,19 @@ fn align(mut rows: Vec<Vec<String>>) -> String {
         }
     }
     lines.iter().map(|line| line.trim_end().to_owned() + "\n").collect()
+}
+
+/// Says what a restore would lose, for the clusters that would lose the most.
+fn render_lag(report: &StatusReport) -> String {
+    let mut lags = Vec::new();
+    for statuses in report.clusters.chunk_by(|first, second| first.cluster == second.cluster) {
+        // A recovery takes the repository that has the most.
+        let least = statuses.iter().filter_map(|status| status.lag).min_by_key(|lag| lag.seconds);
+        lags.extend(statuses[0].cluster.as_ref().zip(least));
+    }
+    lags.sort_by_key(|(_, lag)| Reverse(lag.seconds));
+    let lines = lags.iter().take(NAMES_SHOWN_MAX).map(|(name, lag)| format!("{name}: {lag}\n"));
+    if lags.is_empty() { String::new() } else { format!("\n{}", lines.collect::<String>()) }
 }
 
 /// Explains each finding, and what to do about it.

@@ -29,7 +29,12 @@ pub fn find_kubernetes_uid(key: &[u8], value: &[u8]) -> Option<String> {
         .map(str::to_owned)
 }
 
-async fn read_kubernetes_uid(connection: &Connection) -> Result<Option<String>, LiveError> {
+/// Reads the UID of a running Kubernetes cluster.
+///
+/// # Errors
+///
+/// The member does not respond.
+pub async fn read_kubernetes_uid(connection: &Connection) -> Result<Option<String>, LiveError> {
     for key in KEYS {
         if let Some(found) = connection.read_key(key).await? {
             return Ok(find_kubernetes_uid(key, &found.value));

@@ -31,7 +31,7 @@ pub use error::{BackupError, TargetError};
 pub use event::{Event, Watcher};
 pub use facts::{Facts, describe_member, doubt_of};
 pub use hashkv::HashKvPolicy;
-pub use identity::{find_kubernetes_uid, has_state_of, is_continued_by};
+pub use identity::{find_kubernetes_uid, has_state_of, is_continued_by, read_kubernetes_uid};
 pub use names::NameDoubt;
 pub use objects::check_objects;
 pub use pulse::{RunPulse, run_in_turn};

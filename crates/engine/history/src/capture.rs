@@ -249,7 +249,12 @@ impl Capture<'_> {
                 self.spool.remove(name, self.copies.reserve(name, &blocks));
                 if let Some(segment) = stored {
                     self.last_stored.send_replace(stored);
-                    (self.tell)(CaptureEvent::Stored { segment, spool_bytes: self.spool.bytes() });
+                    let caught_up = blocks.iter().map(|block| block.index.caught_up).max();
+                    (self.tell)(CaptureEvent::Stored {
+                        segment,
+                        caught_up: caught_up.unwrap_or(segment.until),
+                        spool_bytes: self.spool.bytes(),
+                    });
                 }
             }
         }

@@ -375,7 +375,14 @@ impl HistoryAccess {
         }
         let is_as_near = match *target {
             Target::Revision(_) => revision >= found.revision(),
-            Target::Time(time) if time <= stretch.until() => true,
+            // A capture that is behind dates changes too late, and may not have reached the backup.
+            Target::Time(time) if time <= stretch.until() => {
+                let backup = &found.backup.manifest;
+                revision >= found.revision()
+                    || backup.finished > time
+                    || !has_found(&stretch.timeline.bases(listing))
+                    || self.is_ahead(stretch.timeline, backup).await?
+            }
             _ if has_found(&stretch.timeline.bases(listing)) => revision >= found.revision(),
             // The order of timelines has already decided against the one that this backup is of.
             Target::Newest if stretches.iter().any(|other| has_found(&other.bases)) => true,

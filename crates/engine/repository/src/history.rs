@@ -13,6 +13,7 @@
 mod block;
 mod catalog;
 mod checksums;
+mod confirmed;
 mod copy;
 mod mark;
 mod merge;

@@ -14,6 +14,7 @@
 //!   <root>/<cluster>/checks/<time>-<share>.json            what `verify` has read back, and when
 //!   <root>/<cluster>/drills/<time>-<id>-<result>.json      reports of restore drills
 //!   <root>/<cluster>/index/<time>.jsonl.zst                copies of the manifests, for a fast listing
+//!   <root>/<cluster>/status/<backup>/<writer>-<number>.json   what each writer knows; see `reports`
 //!   <root>/<cluster>/writer/<number>.json                  who may write now
 //! ```
 //!
@@ -40,6 +41,7 @@ pub mod needs;
 mod newness;
 pub mod prune;
 pub mod rekey;
+pub mod reports;
 pub mod repository;
 mod reservation;
 pub mod retention;

@@ -38,7 +38,7 @@ pub use loss::{
     is_mass_deletion, is_most_lost,
 };
 pub use profile::{DataProfile, KeyStamp, ProfileSampler, RestoreOrigin};
-pub use relation::{Evidence, Observation, Relation, is_bump, relate};
+pub use relation::{Evidence, INDEX_TOLERANCE, Observation, Relation, is_bump, relate};
 pub(crate) use sharing::IN_USE_FOR;
 pub use sharing::{MovedCluster, SharedName};
 pub use table::LineRow;

@@ -255,6 +255,8 @@ mod tests {
                 revision: Revision(latest),
                 source: PointSource::History,
             }),
+            lag: None,
+            compared: None,
             lines: Vec::new(),
             last_backup: None,
             last_verification: None,

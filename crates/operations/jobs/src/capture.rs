@@ -231,8 +231,9 @@ impl<O: CaptureOwner> CaptureSupervisor<O> {
     /// What is wrong with the store is told by the capture itself.
     async fn read_status(&self) -> Option<HistoryStatus> {
         let (repository, cluster) = self.owner.open_repository().await?;
-        let (catalog, listing) =
+        let (mut catalog, listing) =
             futures::try_join!(repository.history(&cluster), repository.backups(&cluster)).ok()?;
+        let _ = repository.confirm_history(&cluster, &mut catalog).await;
         Some(HistoryStatus::new(&catalog, &listing))
     }
 

@@ -120,6 +120,14 @@ impl<L: EncodeLabelSet + Clone + Debug + Eq + Hash + Send + Sync + 'static, S> S
         self.scrape.add(&name, "Time of the evidence for each check of protection", &times);
     }
 
+    /// Adds the two gauges of what a restore would lose.
+    pub fn lag(&mut self, name: &str, read: impl Fn(&S) -> Option<&ClusterStatus>) {
+        let help = "Greatest possible age of a write that is not stored";
+        self.gauge(&format!("{name}_seconds"), help, |state| Some(read(state)?.lag?.seconds));
+        let help = "Revisions that were not stored when etcd was last asked";
+        self.gauge(&format!("{name}_writes"), help, |state| read(state)?.lag?.writes);
+    }
+
     /// Adds a gauge with a series for each finding, whatever its kind.
     pub fn findings(&mut self, name: &str, read: impl Fn(&S) -> Option<&ClusterStatus>) {
         let family = Family::<_, Gauge>::default();

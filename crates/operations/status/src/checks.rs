@@ -110,7 +110,10 @@ impl FindingKind {
     pub(crate) fn check(self) -> CheckKind {
         match self {
             Self::NoBackup
+            | Self::ClusterSplit
+            | Self::ClusterChanged
             | Self::BackupStale
+            | Self::BackupBlocked
             | Self::HistoryBehind
             | Self::HistoryNoBase
             | Self::HistoryGap

@@ -1,9 +1,10 @@
 //! Reads what a repository has of a cluster, and reduces it to the evidence for a verdict.
 
 use crate::{
-    BackedUpCluster, CheckKind, DrillFacts, Expectations, Finding, FindingKind, LastBackup,
-    LastDrill, PointSource, RestorablePoint, backups,
+    BackedUpCluster, BackupFailure, CheckKind, DrillFacts, Expectations, Finding, FindingKind,
+    LastBackup, LastDrill, PointSource, RestorablePoint, RunningCluster, backups,
     checks::{Observation, Observations},
+    comparison::StoredData,
     files, history, keys, lines,
     sample::Sample,
 };
@@ -17,7 +18,8 @@ use repository::{
         DatedRevision, HistoryCatalog, HistoryStatus, HistorySurveyor, Stretch, find_latest,
     },
     lineage::{Losses, SeveralLines},
-    listing::{FallenRevision, Listing, Target},
+    listing::{FallenRevision, ListedBackup, Listing, Target},
+    reports::WriterReport,
 };
 use std::cmp::Ordering;
 use tokio::sync::Mutex;
@@ -37,6 +39,8 @@ pub struct ClusterFacts {
     pub concurrent_timelines: Option<[u32; 2]>,
     /// The lines of data that a restore finds, if history contradicts the last backup.
     pub contradiction: Option<SeveralLines>,
+    /// What the writers have reported since the last backup.
+    pub(crate) reports: Vec<WriterReport>,
 }
 
 /// Reads the facts once, with the name of every history segment.
@@ -91,16 +95,29 @@ async fn read_once(
             None => repository.history(cluster).await,
         }
     };
-    let (catalog, drills) = futures::join!(catalog, DrillFacts::read(repository, cluster, now));
+    let reports = async {
+        match backups::find_last(&listing, now) {
+            Some(last) => repository.read_reports(cluster, last.id()).await,
+            None => Ok(Vec::new()),
+        }
+    };
+    let drills = DrillFacts::read(repository, cluster, now);
+    let (catalog, drills, reports) = futures::join!(catalog, drills, reports);
+    let mut catalog = catalog?;
+    let confirmation = repository.confirm_history(cluster, &mut catalog).await;
     let facts = ClusterFacts {
         listing,
-        catalog: catalog?,
+        catalog,
         drills,
         sample: Sample::default(),
         concurrent_timelines: None,
         contradiction: None,
+        reports: reports?,
     };
-    let sample = Sample::read(repository, &facts, now).await;
+    let mut sample = Sample::read(repository, &facts, now).await;
+    if let Err(error) = confirmation {
+        sample.record_unreadable_history(&error);
+    }
     let concurrent_timelines = history::find_concurrent_timelines(repository, &facts, now).await;
     let contradiction = lines::find_contradiction(repository, &facts, now).await;
     Ok(ClusterFacts { sample, concurrent_timelines, contradiction, ..facts })
@@ -130,6 +147,16 @@ pub struct Evidence {
     pub superseded_by: Option<BackupId>,
     /// Why the last prunes of this process have failed.
     pub prune_error: Option<String>,
+    /// Why this process's backups fail.
+    pub backup_failure: Option<BackupFailure>,
+    /// What etcd has last answered.
+    pub running: Option<RunningCluster>,
+    /// What etcd is compared with.
+    pub(crate) stored: Option<StoredData>,
+    /// What the writers have reported since the last backup.
+    pub(crate) reports: Vec<WriterReport>,
+    /// The report that this process has tried to store since the listing.
+    pub(crate) attempted_report: Option<WriterReport>,
     /// The loss of data, or the backups between which the revision fell.
     pub fallen: Option<FallenRevision>,
     /// The evidence for each check. That of recent data is `last_backup`.
@@ -189,6 +216,7 @@ impl Evidence {
         let host = expected.restoring_host();
         let listed = catalog.find_several_lines(listing, (&stretches, &losses), Some(&host), now);
         let several = facts.contradiction.clone().or(listed);
+        let latest = find_latest_point(facts, (&stretches, &losses), several.as_ref(), now);
         let mut evidence = Self {
             last_backup: last.map(|last| LastBackup::new(&last.manifest)),
             last_verification: find_last_success(&listing.checks[..past]),
@@ -200,7 +228,13 @@ impl Evidence {
             drill: drills.last_drill(),
             last_passed_drill: drills.last_passed.map(|id| id.started),
             since: find_start(facts),
-            latest_point: find_latest_point(facts, (&stretches, &losses), several.as_ref(), now),
+            latest_point: latest.map(|(point, _)| point),
+            stored: latest.map(|(point, base)| StoredData {
+                revision: point.revision,
+                base: base.manifest.clone(),
+                has_history: point.source == PointSource::History,
+            }),
+            reports: facts.reports.clone(),
             lines: several,
             findings: backups::check_damage(listing, last),
             ..Self::default()
@@ -287,7 +321,12 @@ impl Evidence {
     /// Records a backup that this process has stored. If it is the first, it is all the evidence
     /// until the next listing.
     pub fn record_backup(&mut self, backup: LastBackup) {
-        self.last_backup = Some(backup);
+        if self.last_backup.replace(backup).is_some_and(|last| last.name != backup.name) {
+            // The backup has the running cluster's data, whatever came before it.
+            self.findings.retain(|finding| finding.kind != FindingKind::ClusterChanged);
+            self.reports.clear();
+            self.stored = None;
+        }
         if self.observed.is_empty() {
             let seen = |reason: &str| Observation::Seen(reason.to_owned(), backup.finished);
             self.observed
@@ -313,34 +352,40 @@ fn find_start(facts: &ClusterFacts) -> Option<Timestamp> {
     backups.chain(facts.catalog.timelines.iter().map(|timeline| timeline.start.id.began)).min()
 }
 
-/// The end of usable history, or the latest usable backup if that is later.
-fn find_latest_point(
-    facts: &ClusterFacts,
-    (stretches, losses): (&[Stretch<'_>], &Losses),
+/// The end of usable history, or the latest usable backup if that is later. Also returns the backup
+/// that a restore starts from.
+fn find_latest_point<'f>(
+    facts: &'f ClusterFacts,
+    (stretches, losses): (&[Stretch<'f>], &Losses),
     several: Option<&SeveralLines>,
     now: Timestamp,
-) -> Option<RestorablePoint> {
+) -> Option<(RestorablePoint, &'f ListedBackup)> {
     if matches!(facts.sample.backup, Some(Err(_))) {
         return None;
     }
     if let Some(several) = several.filter(|several| !several.needs_no_choice()) {
         let line = several.lines.first()?;
-        let is_backup = facts.listing.get(line.backup)?.manifest.started >= line.until;
+        let base = facts.listing.get(line.backup)?;
+        let is_backup = base.manifest.started >= line.until;
         let source = if is_backup { PointSource::Backup } else { PointSource::History };
-        return Some(RestorablePoint { time: line.until, revision: line.revision, source });
+        return Some((RestorablePoint { time: line.until, revision: line.revision, source }, base));
     }
     let backup = facts.listing.find_with_losses(&Target::Newest, losses, now).ok().map(|found| {
-        RestorablePoint {
+        let point = RestorablePoint {
             time: found.backup.manifest.started,
             revision: found.backup.manifest.etcd.revision,
             source: PointSource::Backup,
-        }
+        };
+        (point, found.backup)
     });
     let is_readable = !matches!(facts.sample.history, Some(Err(_)));
-    let history = find_latest(stretches).filter(|_| is_readable).map(|stretch| RestorablePoint {
-        time: stretch.until(),
-        revision: stretch.revisions.last,
-        source: PointSource::History,
+    let history = find_latest(stretches).filter(|_| is_readable).map(|stretch| {
+        let point = RestorablePoint {
+            time: stretch.complete_until(),
+            revision: stretch.revisions.last,
+            source: PointSource::History,
+        };
+        (point, stretch.last_base())
     });
-    backup.into_iter().chain(history).max_by_key(|point| point.time)
+    backup.into_iter().chain(history).max_by_key(|(point, _)| point.time)
 }

@@ -34,6 +34,8 @@ pub struct Expectations {
     pub keys_kept_elsewhere: Option<bool>,
     /// This host's name, if its config file has the cluster.
     pub host: Option<String>,
+    /// The name in this process's reports, if it is a daemon or a schedule.
+    pub writer: Option<String>,
     /// The public keys that backups must be encrypted to.
     pub recipients: Vec<String>,
     /// The public keys of the identities, if a restore cannot be given any others. They must then
@@ -76,6 +78,7 @@ impl Expectations {
             discovery_root: cluster.discovers_files().then(|| "/".into()),
             keys_kept_elsewhere: Some(cluster.keys_kept_elsewhere),
             host: Some(this_host()),
+            writer: None,
             recipients: repository
                 .recipients
                 .iter()
@@ -96,12 +99,17 @@ impl Expectations {
 
     /// Returns the age limit if another backup should have followed the one at `last`.
     pub fn find_exceeded_age(&self, last: Timestamp, now: Timestamp) -> Option<SignedDuration> {
+        let limit = self.age_limit(last);
+        (now.duration_since(last) > limit).then_some(limit)
+    }
+
+    /// The age at which a backup that finished at `last` is stale.
+    pub(crate) fn age_limit(&self, last: Timestamp) -> SignedDuration {
         let limit = match &self.schedule {
             Some(schedule) => schedule.stale_after(self.stale_after, last),
             None => self.stale_after.map(to_signed),
         };
-        let limit = limit.unwrap_or(STALE_AFTER_DEFAULT);
-        (now.duration_since(last) > limit).then_some(limit)
+        limit.unwrap_or(STALE_AFTER_DEFAULT)
     }
 
     /// How old the latest point of history may be.

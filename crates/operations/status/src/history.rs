@@ -1,7 +1,7 @@
 //! Findings about history.
 
 use crate::{
-    ClusterFacts, Evidence, Expectations, ExpectedHistory, Finding, FindingKind, Severity,
+    ClusterFacts, Evidence, Expectations, ExpectedHistory, Finding, FindingKind, Severity, backups,
 };
 use ::history::HistoryAccess;
 use advice::{Advice, Explain, advise};
@@ -15,7 +15,7 @@ use repository::{
     listing::Listing,
 };
 use std::path::PathBuf;
-use units::ago;
+use units::{age, ago};
 
 /// How long a gap is reported after history has resumed.
 const GAP_RECENT: SignedDuration = SignedDuration::from_hours(24);
@@ -63,7 +63,7 @@ pub(crate) fn check(
     }
     let of_end = check_lost_segments(current, listing)
         .filter(|_| open.is_none_or(|hole| !hole.is_damage))
-        .or_else(|| check_end(current, recorded, open, expected.history_lag(), now));
+        .or_else(|| check_end((current, listing), recorded, open, expected.history_lag(), now));
     // It is not a problem yet, because a capture needs some time to create a base after it.
     if let Some(hole) = open.filter(|_| of_end.is_none()) {
         findings.push(Finding { severity: Severity::Warning, ..report_open_gap(hole) });
@@ -145,7 +145,7 @@ pub(crate) fn check_capture(evidence: &Evidence) -> Option<Finding> {
 
 /// Checks that history can be restored up to the present.
 fn check_end(
-    current: &TimelineHistory,
+    (current, listing): (&TimelineHistory, &Listing),
     recorded: &HistoryStatus,
     open: Option<&Hole>,
     lag: SignedDuration,
@@ -164,9 +164,14 @@ fn check_end(
         let last = ago(current.last_live(), now);
         return Some(report_behind(format!("history was last recorded {last}")));
     }
-    // The capture is running. On a new timeline or after a gap, it needs time to create a base.
-    let segments = current.runs().pop().into_iter().flat_map(|run| current.segments_along(run));
-    if segments.map(|segment| segment.name.from).min().is_some_and(is_recent) {
+    // The capture is running, but what it stores is old or cannot be restored.
+    let end = recorded.timelines.last().and_then(|timeline| timeline.stretches.last());
+    if let Some(end) = end.filter(|_| open.is_none()) {
+        let behind = age(end.until.time, now);
+        return Some(report_behind(format!("history is {behind} behind etcd")));
+    }
+    // On a new timeline or after a gap, a recent backup covers the time until there is a base.
+    if backups::find_last(listing, now).is_some_and(|last| is_recent(last.manifest.data_time())) {
         return None;
     }
     Some(match open {

@@ -6,7 +6,7 @@ use crate::{
     CheckKind, ClusterFacts, Evidence, Expectations, Finding, FindingKind, backups,
     checks::Observation, files, keys, sheet,
 };
-use advice::advise;
+use advice::{Explain, advise};
 use backup::include::{FileSelection, FilesState, discover_files, list_hidden_files};
 use codec::SealError;
 use etcd_live::one_line;
@@ -25,6 +25,7 @@ use std::{
     path::{Path, PathBuf},
     sync::{Mutex, PoisonError},
 };
+use stores::Store;
 
 /// A host stores its files again well before retention stops keeping them.
 const FILES_RENEWED_AFTER: SignedDuration = SignedDuration::from_hours(20 * 24);
@@ -35,11 +36,16 @@ impl Evidence {
     pub fn on_this_host(
         facts: &ClusterFacts,
         cluster: &ClusterSettings,
-        (repository, url): (&RepositorySettings, &str),
+        (repository, store): (&RepositorySettings, &Store),
         expected: &Expectations,
         now: Timestamp,
     ) -> Self {
-        let mut evidence = Self::new(facts, expected, now);
+        let (mut evidence, url) = (Self::new(facts, expected, now), store.url());
+        if let Err(error) = store.check_writable() {
+            let message = format!("no backup is possible: {}", one_line(&error));
+            let blocked = Finding::problem(FindingKind::BackupBlocked, message, error.advice());
+            evidence.findings.push(blocked);
+        }
         evidence.findings.extend(crate::recovery::check(&cluster.name));
         if let Some(last) = backups::find_last(&facts.listing, now) {
             evidence.check_identities((&facts.listing, last), repository, expected, now);

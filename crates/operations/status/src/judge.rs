@@ -1,14 +1,14 @@
 //! Judges one cluster in one repository.
 
 use crate::{
-    Check, CheckKind, ClusterStatus, Evidence, Expectations, Finding, FindingKind, PointSource,
-    RestorablePoint, Severity, backups,
+    Check, CheckKind, ClusterStatus, Continuity, Evidence, Expectations, Finding, FindingKind,
+    PointSource, RestorablePoint, Severity, backups,
     checks::{Observation, Observations},
-    drills, history, lines,
+    comparison, drills, history, lines, writers,
 };
 use advice::{Selection, advise};
 use jiff::{SignedDuration, Timestamp};
-use repository::{ClusterName, lineage::SeveralLines};
+use repository::{BackupId, ClusterName, lineage::SeveralLines, reports::WriterReport};
 use settings::Schedule;
 use units::ago;
 
@@ -23,7 +23,7 @@ pub fn judge(
     expected: &Expectations,
     now: Timestamp,
 ) -> ClusterStatus {
-    let mut attention = list_findings(evidence, expected, now);
+    let mut attention = list_findings(evidence, &evidence.reports, expected, now);
     let restorable_until = find_restorable_point(evidence, &attention);
     let checks = list_checks(evidence, restorable_until, &mut attention);
     let selection = Selection::default().with("cluster", [cluster.as_str()]);
@@ -35,8 +35,16 @@ pub fn judge(
             None => "a recovery needs the private key; no verification or drill has decrypted a backup with it".to_owned(),
         });
     }
+    notes.extend(evidence.running.as_ref().and_then(comparison::describe_uncompared));
+    let has_other_data = attention.iter().any(|finding| {
+        matches!(finding.kind, FindingKind::ClusterChanged | FindingKind::ClusterSplit)
+            || has_several_pasts(finding)
+    });
+    let continued = restorable_until.filter(|_| !has_other_data);
     ClusterStatus {
         restorable_until,
+        lag: continued.map(|point| comparison::measure_lag(point, evidence.running.as_ref(), now)),
+        compared: find_continuity(evidence, &attention),
         last_backup: evidence.last_backup,
         last_verification: evidence.last_verification,
         last_drill: evidence.last_passed_drill,
@@ -52,7 +60,12 @@ pub fn judge(
 }
 
 /// The findings about stored data, and those that time has caused since it was listed.
-fn list_findings(evidence: &Evidence, expected: &Expectations, now: Timestamp) -> Vec<Finding> {
+pub(crate) fn list_findings(
+    evidence: &Evidence,
+    reports: &[WriterReport],
+    expected: &Expectations,
+    now: Timestamp,
+) -> Vec<Finding> {
     let mut attention = evidence.findings.clone();
     if let Some(several) = &evidence.lines {
         lines::report_lines(&mut attention, several);
@@ -80,7 +93,30 @@ fn list_findings(evidence: &Evidence, expected: &Expectations, now: Timestamp) -
         let message = format!("retention is not applied, because pruning keeps failing: {error}");
         attention.push(Finding::warning(FindingKind::PruneFailing, message, help));
     }
+    attention.extend(comparison::check_running(evidence, expected, now));
+    writers::add_reported(&mut attention, reports, expected, now);
+    // That finding says more about the same change, and a further backup would not end it.
+    if attention.iter().any(has_several_pasts) {
+        attention.retain(|finding| finding.kind != FindingKind::ClusterChanged);
+    }
     attention
+}
+
+/// Whether the repository itself shows that `latest` need not be the running cluster's data.
+fn has_several_pasts(finding: &Finding) -> bool {
+    finding.is_about_lines() && finding.severity == Severity::Problem
+}
+
+fn find_continuity(evidence: &Evidence, attention: &[Finding]) -> Option<(BackupId, Continuity)> {
+    let (stored, running) = (evidence.stored.as_ref()?, evidence.running.as_ref()?.position()?);
+    let has_changed = attention.iter().any(|finding| finding.kind == FindingKind::ClusterChanged);
+    let continuity = match has_changed {
+        true if running.revision < stored.revision => Continuity::Behind,
+        true => Continuity::Replaced,
+        false if attention.iter().any(has_several_pasts) => return None,
+        false => Continuity::Continues,
+    };
+    Some((stored.base.id, continuity))
 }
 
 fn find_restorable_point(evidence: &Evidence, attention: &[Finding]) -> Option<RestorablePoint> {

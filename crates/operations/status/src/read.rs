@@ -1,11 +1,11 @@
 //! Reads the repositories, and decides which clusters are judged in each.
 
 use crate::{
-    ClusterFacts, ClusterStatus, Evidence, Expectations, Finding, FindingKind, Severity,
-    StatusReport, UnconfiguredCluster, backups::report_no_backup, judge, read_facts,
+    ClusterFacts, ClusterStatus, Evidence, Expectations, Finding, FindingKind, RunningCluster,
+    Severity, StatusReport, UnconfiguredCluster, backups::report_no_backup, judge, read_facts,
 };
 use advice::{Explain, FailureKind, advise};
-use etcd_live::one_line;
+use etcd_live::{Connector, Endpoint, one_line};
 use futures::{
     StreamExt,
     future::{BoxFuture, join_all},
@@ -27,6 +27,9 @@ const REPOSITORIES_PARALLEL: usize = 16;
 /// How many clusters are read at once, in all repositories. Each makes parallel requests itself.
 const CLUSTERS_PARALLEL: usize = 8;
 
+/// How many clusters are asked at once. Each takes a connection to every member.
+const PROBES_PARALLEL: usize = 64;
+
 /// A repository to report on.
 #[derive(Clone, Debug)]
 pub struct StatusSource {
@@ -35,6 +38,8 @@ pub struct StatusSource {
     /// The clusters that are configured to back up to it.
     configured: Vec<ClusterSettings>,
     settings: Option<RepositorySettings>,
+    /// Whether the configured clusters are compared with their backups.
+    asks_etcd: bool,
 }
 
 /// What the user chose.
@@ -54,6 +59,7 @@ impl StatusSource {
             store: Ok(store),
             configured: Vec::new(),
             settings: None,
+            asks_etcd: false,
         }
     }
 
@@ -78,7 +84,14 @@ impl StatusSource {
             store: store.map(|access| access.store),
             configured: settings.clusters.iter().filter(uses_it).cloned().collect(),
             settings: Some(repository.clone()),
+            asks_etcd: true,
         }
+    }
+
+    /// Leaves out the comparison, for a caller that examines the cluster itself.
+    #[must_use]
+    pub fn without_etcd(self) -> Self {
+        Self { asks_etcd: false, ..self }
     }
 
     /// Its name in the configuration, or else its URL.
@@ -96,35 +109,55 @@ impl StatusSource {
         Repository::open(self.store.clone()?).await.map_err(report_error)
     }
 
-    /// Judges one of its clusters. `stale_after` overrides the age at which a backup is stale.
-    pub fn judge(&self, facts: &ClusterFacts, stale_after: Option<Duration>) -> ClusterStatus {
-        self.judge_with(facts, stale_after, None)
+    /// Judges one of its clusters.
+    pub async fn judge(&self, facts: &ClusterFacts) -> ClusterStatus {
+        let (evidence, expected) = self.collect_evidence(facts, None);
+        self.compare_and_judge(&facts.listing.cluster, evidence, &expected).await
     }
 
-    fn judge_with(
+    fn find_settings(&self, cluster: &ClusterName) -> Option<&ClusterSettings> {
+        self.configured.iter().find(|it| it.name == *cluster)
+    }
+
+    /// `stale_after` overrides the age at which a backup is stale.
+    fn collect_evidence(
         &self,
         facts: &ClusterFacts,
         stale_after: Option<Duration>,
-        further: Option<Finding>,
-    ) -> ClusterStatus {
+    ) -> (Evidence, Expectations) {
         let (cluster, now) = (&facts.listing.cluster, Timestamp::now());
-        let configured =
-            self.configured.iter().find(|it| it.name == *cluster).zip(self.settings.as_ref());
+        let configured = self.find_settings(cluster).zip(self.settings.as_ref());
         let mut expected = match configured {
             Some((cluster, repository)) => Expectations::configured(cluster, repository),
-            None => Expectations::default(),
+            // The user's limit is for a replica of the repository, which is behind its writers.
+            None if stale_after.is_some() => Expectations::default(),
+            None => Expectations::reported(&facts.reports),
         };
         expected.stale_after = stale_after.or(expected.stale_after);
         let mut evidence = match (configured, &self.store) {
             (Some((cluster, repository)), Ok(store)) => {
-                Evidence::on_this_host(facts, cluster, (repository, store.url()), &expected, now)
+                Evidence::on_this_host(facts, cluster, (repository, store), &expected, now)
             }
             _ => Evidence::new(facts, &expected, now),
         };
         let data_dir = configured.and_then(|(cluster, _)| cluster.local_data_dir());
         evidence.findings.extend(crate::find_unfinished_run(Some(cluster.as_str()), data_dir));
-        evidence.findings.extend(further);
-        judge(cluster, &self.name, &evidence, &expected, now)
+        (evidence, expected)
+    }
+
+    async fn compare_and_judge(
+        &self,
+        cluster: &ClusterName,
+        mut evidence: Evidence,
+        expected: &Expectations,
+    ) -> ClusterStatus {
+        if let Some(settings) = self.find_settings(cluster).filter(|_| self.asks_etcd) {
+            match connect(settings) {
+                Ok((connector, endpoints)) => evidence.compare(&connector, &endpoints).await,
+                Err(why) => evidence.running = Some(RunningCluster::unreachable(why)),
+            }
+        }
+        judge(cluster, &self.name, &evidence, expected, Timestamp::now())
     }
 
     /// Opens the repository and lists its clusters.
@@ -133,6 +166,11 @@ impl StatusSource {
         let clusters = repository.clusters().await.map_err(report_error)?;
         Ok((repository, clusters))
     }
+}
+
+fn connect(cluster: &ClusterSettings) -> Result<(Connector, Vec<Endpoint>), String> {
+    let (options, endpoints) = settings::connect_options(cluster).map_err(|it| one_line(&it))?;
+    Ok((Connector::new(options).map_err(|error| one_line(&error))?, endpoints))
 }
 
 /// Reports on the clusters in these repositories. A failure of one does not affect the others.
@@ -146,6 +184,7 @@ pub fn read_status(
             options,
             configured: configured.map(|cluster| cluster.name.clone()).collect(),
             permits: Semaphore::new(CLUSTERS_PARALLEL),
+            probes: Semaphore::new(PROBES_PARALLEL),
         };
         let reads: Vec<_> = sources.into_iter().map(|source| reader.read_source(source)).collect();
         let mut results = stream::iter(reads).buffer_unordered(REPOSITORIES_PARALLEL);
@@ -166,6 +205,7 @@ struct StatusReader<'a> {
     /// The clusters that are configured for any of the repositories.
     configured: Vec<ClusterName>,
     permits: Semaphore,
+    probes: Semaphore,
 }
 
 impl StatusReader<'_> {
@@ -230,7 +270,7 @@ impl StatusReader<'_> {
         name: &ClusterName,
         is_discovered: bool,
     ) -> Option<ClusterStatus> {
-        let _permit = self.permits.acquire().await;
+        let permit = self.permits.acquire().await;
         let facts = match read_facts(repository, name).await {
             Ok(facts) => facts,
             Err(error) => {
@@ -247,16 +287,19 @@ impl StatusReader<'_> {
         {
             return None;
         }
+        let (mut evidence, expected) = source.collect_evidence(&facts, self.options.stale_after);
         // No backup can be taken while the lease is invalid, so the daemon reports that too.
-        let mut invalid_lease = None;
         if !is_discovered
             && let Err(error @ LeaseError::Malformed { .. }) =
                 read_current_claim(repository.store(), name).await
         {
             let kind = FindingKind::RepositoryError;
-            invalid_lease = Some(Finding::problem(kind, one_line(&error), error.advice()));
+            evidence.findings.push(Finding::problem(kind, one_line(&error), error.advice()));
         }
-        Some(source.judge_with(&facts, self.options.stale_after, invalid_lease))
+        // An etcd that is down must not keep other clusters from being read.
+        drop((facts, permit));
+        let _permit = self.probes.acquire().await;
+        Some(source.compare_and_judge(name, evidence, &expected).await)
     }
 }
 

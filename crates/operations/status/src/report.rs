@@ -2,7 +2,7 @@
 
 use crate::{Check, checks::Observations};
 use advice::{Advice, FailureKind};
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use repository::{
     BackupId, ClusterName, Manifest,
     drills::{DrillCause, DrillId},
@@ -10,6 +10,7 @@ use repository::{
     listing::FallenRevision,
 };
 use serde::{Serialize, Serializer};
+use std::fmt;
 use strum::IntoStaticStr;
 use units::Revision;
 
@@ -39,6 +40,8 @@ pub struct ClusterStatus {
     pub checks: Vec<Check>,
     /// The latest point that can be restored.
     pub restorable_until: Option<RestorablePoint>,
+    /// What a restore of that point would lose. None if the cluster is not known to continue it.
+    pub lag: Option<Lag>,
     /// The backup that finished last, whatever its state.
     pub last_backup: Option<LastBackup>,
     /// When stored backups were last read back without finding damage.
@@ -65,6 +68,41 @@ pub struct ClusterStatus {
     /// The cluster as the latest backup shows it.
     #[serde(skip)]
     pub backed_up: Option<BackedUpCluster>,
+    /// The backup that `latest` starts from, and how the running cluster compares with that point.
+    #[serde(skip)]
+    pub compared: Option<(BackupId, Continuity)>,
+}
+
+/// How the running cluster relates to the point that `latest` would restore.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Continuity {
+    /// It has that data, and perhaps later writes.
+    Continues,
+    /// It has other data at a lower revision, so it has lost some.
+    Behind,
+    /// It has other data, which only a new backup protects.
+    Replaced,
+}
+
+/// An upper bound of what a restore would lose.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+pub struct Lag {
+    /// No write that is not stored is older.
+    pub seconds: u64,
+    /// How many revisions were not stored when etcd was last asked. None if it has not answered.
+    pub writes: Option<u64>,
+}
+
+impl fmt::Display for Lag {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let span = SignedDuration::from_secs(self.seconds.try_into().unwrap_or(i64::MAX));
+        match self.writes {
+            Some(0) => write!(f, "nothing would be lost now"),
+            Some(1) => write!(f, "at most {span:#} and 1 write would be lost now"),
+            Some(writes) => write!(f, "at most {span:#} and {writes} writes would be lost now"),
+            None => write!(f, "at most {span:#} of writes would be lost now"),
+        }
+    }
 }
 
 /// What a running cluster can be compared with.
@@ -211,8 +249,14 @@ pub enum FindingKind {
     RepositoryError,
     /// There is no backup.
     NoBackup,
+    /// The endpoints belong to several clusters.
+    ClusterSplit,
+    /// The running cluster does not continue the stored data, as after a restore.
+    ClusterChanged,
     /// The last backup is too old.
     BackupStale,
+    /// A writer cannot take its next backup.
+    BackupBlocked,
     /// A backup is damaged, incomplete or unreadable.
     BackupDamaged,
     /// The last backup was stored without verification, so restores skip it.
@@ -342,6 +386,7 @@ impl ClusterStatus {
             protected: checks.iter().all(Check::is_sufficient),
             checks,
             restorable_until: None,
+            lag: None,
             last_backup: None,
             last_verification: None,
             last_drill: None,
@@ -353,6 +398,7 @@ impl ClusterStatus {
             fallen: None,
             peer_urls: Vec::new(),
             backed_up: None,
+            compared: None,
         }
     }
 }

@@ -77,6 +77,13 @@ impl Sample {
         sample
     }
 
+    /// Records another read that has failed, if the latest point needs history.
+    pub(crate) fn record_unreadable_history(&mut self, error: &RepositoryError) {
+        if matches!(self.history, Some(Ok(()))) {
+            self.history = Some(Err(report_unreadable("the history", error)));
+        }
+    }
+
     async fn read_backup(&mut self, repository: &Repository, backup: &Manifest) {
         let store = repository.store();
         let result = store.check_readable(&backup.db_path()).await;

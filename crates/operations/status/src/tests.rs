@@ -2,6 +2,7 @@
 //! before noon.
 
 mod recovery;
+mod running;
 mod verdict;
 
 use crate::*;

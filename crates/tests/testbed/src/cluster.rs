@@ -366,6 +366,23 @@ impl Cluster {
         data
     }
 
+    /// Replaces every member's data with a snapshot, as etcd's manual describes it. The cluster
+    /// keeps its ID.
+    #[track_caller]
+    pub fn restore_with_etcdutl(&mut self, snapshot: &Path) {
+        self.kill_all();
+        self.set_data_aside();
+        for (index, member) in self.members.iter().enumerate() {
+            let mut restore = Command::new(self.version().file_tool());
+            restore.env("ETCDCTL_API", "3").args(["snapshot", "restore"]).arg(snapshot);
+            restore.args(["--name", member.name(), "--data-dir"]).arg(member.data_dir());
+            restore.args(["--initial-cluster", &self.initial_cluster()]);
+            restore.args(["--initial-advertise-peer-urls", &self.peer_url(index)]);
+            Run::of(restore.arg("--initial-cluster-token=lifeboat-testbed")).ok();
+        }
+        self.start_all();
+    }
+
     /// Adds a member to the running cluster and starts it.
     #[track_caller]
     pub fn add_member(&mut self) -> usize {

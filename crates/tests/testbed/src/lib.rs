@@ -11,7 +11,7 @@
 //! * [`S3`]: SeaweedFS, with identities that may do less, TLS, conditional puts and object lock;
 //!   [`Rclone`]: another S3 server, which has none of these.
 //! * [`Emulator`]: Azurite, fake-gcs-server and moto; [`MockStore`]: what providers document and none of them does.
-//! * [`CutStream`]: a connection that breaks half way.
+//! * [`CutStream`]: a connection that breaks half way; [`SlowLink`]: one with little bandwidth.
 //! * [`FaultProxy`]: an HTTP server's requests delayed, reset, answered with errors, cut, or done in secret.
 //! * [`KubeApi`]: the API server of Kubernetes, without nodes.
 //! * [`ControlPlane`]: the API server with a controller manager.
@@ -49,6 +49,7 @@ mod rclone;
 mod s3;
 mod s3_client;
 mod server;
+mod slow_link;
 mod tls;
 mod wait;
 mod watchdog;
@@ -76,6 +77,7 @@ pub use random::SplitMix;
 pub use rclone::Rclone;
 pub use s3::S3;
 pub use s3_client::{Answer, Identity, signed_request};
+pub use slow_link::SlowLink;
 pub use tls::Certificates;
 pub use wait::{PATIENCE, distant_schedule, until};
 pub use watchdog::{after_exit, end_with_test};

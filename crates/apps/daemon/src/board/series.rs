@@ -27,6 +27,7 @@ impl StatusBoard {
 fn add_verdict(each: &mut Places<'_>) {
     each.findings("finding", |it| it.verdict.as_ref());
     each.checks("protection_check", |place| place.verdict.as_ref());
+    each.lag("lag", |place| place.verdict.as_ref());
     each.gauge("protected", "1 if the checks of protection have passed", |it| {
         Some(it.verdict.as_ref()?.protected)
     });

@@ -1,6 +1,6 @@
 //! Has the evidence judged, and finds what hooks have not been sent yet.
 
-use super::StatusBoard;
+use super::{PlaceStatus, StatusBoard};
 use crate::hooks::HookMessage;
 use jiff::Timestamp;
 use repository::ClusterName;
@@ -12,7 +12,39 @@ fn describe_help(finding: &status::Finding, repository: &str) -> String {
     in_settings(&finding.help.selecting(&advice::Selection::default().with("repo", [repository])))
 }
 
+impl PlaceStatus {
+    /// There is no verdict before the first listing has ended.
+    fn renew_verdict(&mut self, cluster: &ClusterName, repository: &str, now: Timestamp) {
+        let evidence = &mut self.evidence;
+        evidence.last_verification = evidence.last_verification.max(self.verified);
+        // `prune: false`, which a reload may have set, ends the finding.
+        let keeps_failing = self.failed_prunes > 1 && self.settings.prunes;
+        evidence.prune_error = self.prune_error.clone().filter(|_| keeps_failing);
+        evidence.backup_failure.clone_from(&self.comparison.failure);
+        evidence.capture = self.history.as_ref().map_or(LiveCapture::default(), |it| LiveCapture {
+            latest: it.recorded.and_then(|recorded| recorded.latest),
+            is_current: if it.is_behind(now) {
+                Some(false)
+            } else {
+                it.is_current(now).then_some(true)
+            },
+        });
+        if self.is_store_reachable.is_some() {
+            self.verdict = Some(judge(cluster, repository, evidence, &self.settings.expected, now));
+        }
+    }
+}
+
 impl StatusBoard {
+    /// Brings all verdicts up to the time of a request for them. Events follow from `judge`.
+    pub(crate) fn renew_verdicts(&self, now: Timestamp) {
+        for (place, state) in self.places().iter_mut() {
+            if let Some(cluster) = state.verdict.as_ref().and_then(|it| it.cluster.clone()) {
+                state.renew_verdict(&cluster, &place.repository, now);
+            }
+        }
+    }
+
     /// Renews the verdict. Returns an event if the revision has fallen.
     pub(crate) fn judge(
         &self,
@@ -21,19 +53,9 @@ impl StatusBoard {
         now: Timestamp,
     ) -> Option<HookMessage> {
         self.update(cluster, repository, |state| {
-            let evidence = &mut state.evidence;
-            evidence.last_verification = evidence.last_verification.max(state.verified);
-            // `prune: false`, which a reload may have set, ends the finding.
-            let keeps_failing = state.failed_prunes > 1 && state.settings.prunes;
-            evidence.prune_error = state.prune_error.clone().filter(|_| keeps_failing);
-            evidence.capture = state.history.as_ref().map_or(LiveCapture::default(), |it| LiveCapture {
-                latest: it.recorded.and_then(|recorded| recorded.latest),
-                is_current: if it.is_behind(now) { Some(false) } else { it.is_current(now).then_some(true) },
-            });
-            // There is no verdict before the first listing has ended.
-            state.is_store_reachable?;
-            let verdict = judge(cluster, repository, evidence, &state.settings.expected, now);
-            let fell = state.verdict.insert(verdict).find(FindingKind::RevisionFell);
+            state.renew_verdict(cluster, repository, now);
+            let evidence = &state.evidence;
+            let fell = state.verdict.as_ref()?.find(FindingKind::RevisionFell);
             let before = replace(&mut state.revision_fell, fell.map(|it| it.message.clone()));
             // Each further backup is reported, but not each further revision in history.
             let fallen = evidence.fallen.as_ref();
@@ -60,8 +82,8 @@ impl StatusBoard {
     /// Whether a finding can end through something that this daemon does not see.
     pub(crate) fn awaits_remedy(&self, cluster: &ClusterName, repository: &str) -> bool {
         use FindingKind::{
-            ClusterNameShared, IncludeChanged, IncludeMissing, KeyMismatch, KeyMissing,
-            RevisionFell, SheetOutdated,
+            BackupBlocked, ClusterChanged, ClusterNameShared, ClusterSplit, IncludeChanged,
+            IncludeMissing, KeyMismatch, KeyMissing, RevisionFell, SheetOutdated,
         };
         self.update(cluster, repository, |state| {
             state.verdict.iter().flat_map(|verdict| &verdict.attention).any(|it| {
@@ -69,7 +91,10 @@ impl StatusBoard {
                     || it.severity == Severity::Problem
                         && matches!(
                             it.kind,
-                            ClusterNameShared
+                            BackupBlocked
+                                | ClusterChanged
+                                | ClusterSplit
+                                | ClusterNameShared
                                 | IncludeMissing
                                 | KeyMismatch
                                 | KeyMissing

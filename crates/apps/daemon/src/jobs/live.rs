@@ -25,9 +25,10 @@ use repository::{
     drills::DrillReport,
     lease::{self, Clock, Holder},
     prune::{PruneError, PruneOptions, PrunePlan, PruneReport, UnattendedPruner},
+    reports::WriterReport,
 };
 use settings::{AccessError, ClusterSettings, Settings};
-use status::{Evidence, Expectations};
+use status::{Evidence, Expectations, RunningCluster};
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
 use tokio::{
     sync::{Semaphore, watch},
@@ -154,12 +155,16 @@ impl LiveJobs {
             Evidence::on_this_host(
                 &facts,
                 &settings,
-                (&place.section, place.store.url()),
+                (&place.section, &place.store),
                 &expected,
                 now,
             )
         });
-        let evidence = evidence.await.map_err(|_| Failure::of_panic())?;
+        let mut evidence = evidence.await.map_err(|_| Failure::of_panic())?;
+        match connect(self.cluster(cluster)?, &self.certificates) {
+            Ok((connector, endpoints)) => evidence.compare(&connector, &endpoints).await,
+            Err(failure) => evidence.running = Some(RunningCluster::unreachable(failure.error)),
+        }
         self.place(name)?.superseded().insert(cluster.clone(), evidence.superseded_by);
         Ok(StoreSurvey {
             last_scheduled: claim.and_then(|claim| claim.last_scheduled),
@@ -338,6 +343,27 @@ impl DaemonJobs for LiveJobs {
                 connect(self.clusters.get(cluster)?, &self.certificates).ok()?;
             let store = &self.places.get(repository)?.store;
             backup::has_backup_since(&connector, &endpoints, store, cluster, since).await
+        })
+    }
+
+    fn probe<'a>(&'a self, cluster: &'a ClusterName) -> BoxFuture<'a, Option<RunningCluster>> {
+        Box::pin(async move {
+            Some(match connect(self.clusters.get(cluster)?, &self.certificates) {
+                Ok((connector, endpoints)) => RunningCluster::probe(&connector, &endpoints).await,
+                Err(failure) => RunningCluster::unreachable(failure.error),
+            })
+        })
+    }
+
+    fn store_report<'a>(
+        &'a self,
+        cluster: &'a ClusterName,
+        repository: &'a str,
+        report: &'a WriterReport,
+    ) -> BoxFuture<'a, Result<(), Failure>> {
+        Box::pin(async move {
+            let Some(repository) = self.open(repository).await? else { return Ok(()) };
+            repository.store_report(cluster, report).await.map_err(|error| Failure::from(&error))
         })
     }
 

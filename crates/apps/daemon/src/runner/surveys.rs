@@ -35,7 +35,7 @@ impl ClusterRunner {
     pub(super) async fn run_surveys(&self, repository: &str) {
         let (cluster, board, clock) = (&self.plan.cluster, &self.shared.board, &self.shared.clock);
         let (mut requests, mut last) = (board.watch_requests(cluster), clock.monotonic());
-        let (mut has_requested_verification, mut compared) = (false, None);
+        let mut has_requested_verification = false;
         let has_history = self.capture.as_ref().is_some_and(|it| it.repository == repository);
         while !self.is_stopped() {
             let is_urgent = board.is_store_unreachable(cluster, repository)
@@ -55,15 +55,8 @@ impl ClusterRunner {
             }
             let survey = self.unless_stopped(self.survey(repository)).await.flatten();
             last = clock.monotonic();
-            // If the last backup is a copy's, one of this cluster reveals that before the next slot.
-            let last_backup = survey.as_ref().and_then(|it| it.evidence.last_backup);
-            if let Some(id) = last_backup.map(|it| it.name).filter(|_| left.is_zero() && !is_urgent)
-                && compared.replace(id) != Some(id)
-                && self.has_backup_since(repository, id.started()).await == Some(false)
-            {
-                tracing::warn!(%cluster, repository, backup = %id, "the last backup does not have this cluster's data; taking a backup");
-                board.request_backup(cluster, repository);
-            }
+            self.store_report(repository, survey.is_some()).await;
+            self.back_up_changed_cluster(repository);
             // The next backup may be far off, or be created by another daemon.
             if let Some(newest) = survey.and_then(|survey| survey.evidence.last_backup)
                 && left.is_zero()
@@ -75,15 +68,45 @@ impl ClusterRunner {
         }
     }
 
-    /// Judges the evidence as it ages. The first events wait one turn, so that a daemon that has just
-    /// started can catch up.
+    /// Stores what only this daemon knows. It must follow a survey, because it names the last backup.
+    async fn store_report(&self, repository: &str, is_listed: bool) {
+        let (cluster, RunnerContext { board, clock, jobs, .. }) =
+            (&self.plan.cluster, &*self.shared);
+        let due = board.take_report(cluster, repository, clock.now());
+        let Some(report) = due.filter(|_| is_listed) else { return };
+        match self.unless_stopped(jobs.store_report(cluster, repository, &report)).await {
+            Some(Ok(())) => board.record_report(cluster, repository, report),
+            Some(Err(failure)) => {
+                tracing::warn!(%cluster, repository, error = failure.error, "cannot store this host's status in the repository");
+            }
+            None => {}
+        }
+    }
+
+    fn back_up_changed_cluster(&self, repository: &str) {
+        let (cluster, board) = (&self.plan.cluster, &self.shared.board);
+        if board.take_change(cluster, repository) {
+            tracing::warn!(%cluster, repository, "the last backup does not have this cluster's data; taking a backup");
+            board.request_backup(cluster, repository);
+        }
+    }
+
+    /// Probes etcd, and judges the evidence as it ages. The first events wait one turn, so that a
+    /// daemon that has just started can catch up.
     pub(super) async fn watch(&self) {
-        let RunnerContext { board, clock, hooks, .. } = &*self.shared;
+        let cluster = &self.plan.cluster;
+        let RunnerContext { board, clock, hooks, jobs, .. } = &*self.shared;
         while !self.is_stopped() {
             self.sleep(WAKE).await;
+            let probe = self.unless_stopped(jobs.probe(cluster)).await.flatten();
             for repository in self.plan.repositories.iter().filter(|_| !self.is_stopped()) {
+                let may_have_changed =
+                    probe.clone().is_some_and(|it| board.record_probe(cluster, repository, it));
                 self.renew_verdict(repository);
-                for event in board.take_news(&self.plan.cluster, repository, clock.now()) {
+                if may_have_changed || board.has_new_report(cluster, repository, clock.now()) {
+                    board.request_survey(cluster, repository);
+                }
+                for event in board.take_news(cluster, repository, clock.now()) {
                     hooks.tell(&event);
                 }
             }

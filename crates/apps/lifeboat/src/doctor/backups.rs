@@ -123,7 +123,8 @@ impl Backups {
         let sources = match (&self.config, self.settings()) {
             (Some(config), Some(cluster)) if self.repository.repo.is_none() => {
                 let named = cluster.repositories.iter().filter_map(|name| config.repository(name));
-                named.map(|each| StatusSource::configured(config, each, report_waiting())).collect()
+                let open = |each| StatusSource::configured(config, each, report_waiting());
+                named.map(open).map(StatusSource::without_etcd).collect()
             }
             _ => vec![StatusSource::unconfigured(self.repository.place()?.store)],
         };

@@ -14,6 +14,7 @@ mod lead;
 mod obstacles;
 mod places;
 mod pods;
+mod protection;
 mod readiness;
 mod recovery;
 mod repeats;

@@ -11,6 +11,7 @@ mod fleet;
 mod history;
 mod life;
 mod pair;
+mod protected;
 mod recoverable;
 mod secrets;
 mod status;

@@ -57,3 +57,80 @@ http: {{listen: '127.0.0.1:0'}}
     std::fs::remove_file(disk.join(format!("c/snapshots/{last}/db.zst"))).unwrap();
     assert!(status(&[]).code_is(3).stdout.contains("db.zst is missing"));
 }
+
+/// Returns the kind and message of the first finding, and the lag in writes.
+fn compare(settings: &Settings) -> (String, serde_json::Value) {
+    let report = lifeboat().run(["status", "--json", "--config", text(&settings.file())]).json();
+    let status = &report["clusters"][0];
+    let first = &status["attention"][0];
+    assert_eq!(status["protected"], first.is_null(), "{status}");
+    let finding = [&first["kind"], &first["message"]].map(|it| it.as_str().unwrap_or_default());
+    (finding.join(" ").trim().to_owned(), status["lag"]["writes"].clone())
+}
+
+fn configure(cluster: &Cluster) -> Settings {
+    Settings::new(&format!(
+        "clusters: [{{name: c, endpoints: ['{}'], repositories: [disk], schedule: '{}'}}]
+repositories: [{{name: disk, url: FOLDER/disk}}]
+spool: FOLDER/spool
+http: {{listen: '127.0.0.1:0'}}
+",
+        cluster.client_url(0),
+        minutes_ago(60)
+    ))
+}
+
+#[test]
+fn status_tells_a_manual_restore_from_a_restart() {
+    Etcd::for_each_release(|release| {
+        let mut cluster = Cluster::builder(release).security(Security::Plain).members(1).start();
+        let settings = configure(&cluster);
+        let write = |cluster: &Cluster, value| (0..10).for_each(|_| cluster.put("key", value));
+        write(&cluster, "first");
+        let old = settings.path("old.db");
+        cluster.etcdctl(["snapshot", "save", text(&old)]);
+        write(&cluster, "second");
+        lifeboat().run(["backup", "--config", text(&settings.file())]).ok();
+        assert_eq!(compare(&settings), (String::new(), json!(0)));
+
+        cluster.kill(0);
+        assert_eq!(compare(&settings), (String::new(), json!(null)));
+        cluster.start(0);
+        cluster.etcdctl(["defrag"]);
+        write(&cluster, "third");
+        assert_eq!(compare(&settings), (String::new(), json!(10)));
+        let printed = lifeboat().run(["status", "--config", text(&settings.file())]).ok().stdout;
+        assert!(printed.contains(" and 10 writes would be lost now\n"), "{printed}");
+
+        cluster.restore_with_etcdutl(&old);
+        for cause in ["it is at revision 11", "it has never had the data", "raft log was restarted"]
+        {
+            let (finding, writes) = compare(&settings);
+            assert!(
+                finding.starts_with("cluster_changed ") && finding.contains(cause),
+                "{finding}"
+            );
+            assert_eq!(writes, json!(null));
+            write(&cluster, "other");
+        }
+    });
+}
+
+#[test]
+fn daemon_backs_up_a_cluster_that_was_restored_while_it_ran() {
+    let mut cluster = Cluster::builder(Etcd::V3_6).security(Security::Plain).members(1).start();
+    cluster.put("key", "value");
+    let settings = configure(&cluster);
+    let daemon = Daemon::start(&settings);
+    let reports = settings.path("disk/c/status");
+    until("the report", || reports.exists().then_some(()), || daemon.said());
+
+    cluster.stop_all();
+    let (data, file) = (cluster.set_data_aside(), settings.file());
+    let mut restore = lifeboat().command(["restore", "--yes", "--config", text(&file)]);
+    testbed::Run::of(restore.arg("--data-dir").arg(data.join(cluster.members()[0].name()))).ok();
+    cluster.start_all();
+    daemon.wait_for_metric("lifeboat_backups_total{cluster=\"c\",repository=\"disk\"} 2");
+    assert_eq!(compare(&settings), (String::new(), json!(0)));
+    daemon.wait_for_metric("lifeboat_protected{cluster=\"c\",repository=\"disk\"} 1");
+}

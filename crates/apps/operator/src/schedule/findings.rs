@@ -1,6 +1,7 @@
 //! Lists a schedule's repository, has `status` judge it, and reports the findings.
 
 mod remedies;
+mod running;
 
 pub(super) use remedies::explain;
 
@@ -30,7 +31,7 @@ use kube::{
     Resource, ResourceExt,
     runtime::reflector::{ObjectRef, Store},
 };
-use repository::{history::DatedRevision, listing::Listing};
+use repository::{BackupId, history::DatedRevision, listing::Listing};
 use status::{
     ClusterStatus, Evidence, Expectations, ExpectedHistory, FactsReader, FindingKind, LiveCapture,
     judge,
@@ -69,6 +70,10 @@ struct Inspection {
     listed: Option<Timestamp>,
     /// The result of `digest_changes` at that time.
     changes: u64,
+    /// When the cluster was last probed between two listings.
+    probed: Option<Timestamp>,
+    /// The last backup for whose sake another one was started.
+    replaced: Option<BackupId>,
     has_failed: bool,
     is_protected: bool,
     /// The state in which a new schedule reached its cluster and needed no first backup.
@@ -158,7 +163,13 @@ impl ScheduleActions<'_> {
         let is_settled = last.is_protected || schedule.spec.suspend;
         let age_max = if is_settled { LISTING_AGE_MAX } else { UNPROTECTED_LISTING_AGE_MAX };
         let is_outdated = last.listed.is_none_or(|at| now.duration_since(at) > age_max);
-        if must_list || last.changes != changes || is_outdated {
+        last.evidence.capture = capture;
+        if must_list
+            || last.changes != changes
+            || is_outdated
+            || Box::pin(self.probe_if_due(&mut last, now)).await
+            || (!last.has_failed && last.evidence.has_new_report(&expected, now))
+        {
             // Waiting for a store that is known to be down would delay the `Ready` condition.
             let down = store.and_then(|it| find_false(&it.status.as_ref()?.conditions, READY));
             let may_postpone = !must_list && (last.listed.is_none() || last.has_failed);
@@ -175,7 +186,11 @@ impl ScheduleActions<'_> {
                     (Some(now), changes, listed.is_err());
             }
             match listed {
-                Some(Ok(evidence)) => last.evidence = evidence,
+                Some(Ok(evidence)) => {
+                    last.evidence.renew(evidence);
+                    last.evidence.capture = capture;
+                    Box::pin(self.store_report(&mut last, &expected, now)).await;
+                }
                 Some(Err(Failure { message, remedy, .. })) => {
                     tracing::warn!(
                         schedule = schedule.name_any(),
@@ -193,7 +208,9 @@ impl ScheduleActions<'_> {
                 }
             }
         }
-        last.evidence.capture = capture;
+        if let Some(due) = self.find_next_probe(&last) {
+            decision.wake_in(due.duration_since(now).max(SignedDuration::from_secs(1)), now);
+        }
         let store_name = &schedule.spec.template.spec.store_name;
         let verdict = judge(&cluster, store_name, &last.evidence, &expected, now);
         if !last.has_failed {
@@ -203,6 +220,7 @@ impl ScheduleActions<'_> {
                 Some(explain(schedule, &decision.status, &verdict, finding))
             });
             self.report_fallen_revision(fallen, &mut decision.status, now).await;
+            self.back_up_replaced_data(&mut last, &verdict, decision);
         }
         let is_unknown = last.has_failed && uses_own_identity;
         inspections.put(schedule, Inspection { is_protected: verdict.protected, ..last });
@@ -278,7 +296,9 @@ impl ScheduleActions<'_> {
         self.report_shared_name(&facts.listing, status, now).await;
         // An EtcdRestore can use no other keys than the store's.
         let expected = Expectations { only_keys: self.read_keys(&store).await, ..expected.clone() };
-        Ok(Evidence::new(&facts, &expected, now))
+        let mut evidence = Evidence::new(&facts, &expected, now);
+        Box::pin(self.compare(&mut evidence)).await;
+        Ok(evidence)
     }
 
     pub(super) async fn report_shared_name(
@@ -346,6 +366,11 @@ fn expect(schedule: &EtcdBackupSchedule, status: &EtcdBackupScheduleStatus) -> E
         drill: of_check(spec.drill.as_ref().map(|drill| &drill.check), &status.drill),
         keys_kept_elsewhere: Some(spec.keys_kept_elsewhere),
         adopted: find_adopted(schedule),
+        writer: Some(format!(
+            "EtcdBackupSchedule {}/{}",
+            schedule.namespace().unwrap_or_default(),
+            schedule.name_any()
+        )),
         ..Expectations::default()
     }
 }

@@ -46,6 +46,7 @@ pub(super) fn show_metrics(
 pub(crate) fn add_series(each: &mut Series<'_, ObjectLabels, ShownSchedule>) {
     each.findings("schedule_finding", |it| it.protection.as_ref());
     each.checks("schedule_protection_check", |shown| shown.protection.as_ref());
+    each.lag("schedule_lag", |shown| shown.protection.as_ref());
     each.gauge("schedule_protected", "1 if the checks of protection have passed", |it| {
         Some(it.protection.as_ref()?.protected)
     });

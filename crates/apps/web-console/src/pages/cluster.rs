@@ -60,7 +60,7 @@ pub(super) async fn read_data(scope: &Scope) -> Result<ClusterData, Problem> {
     {
         return Err(Problem::not_found(format!("This repository has no cluster {cluster}")));
     }
-    let status = source.judge(&facts, None);
+    let status = source.judge(&facts).await;
     let (listing, catalog, drills) = (facts.listing, facts.catalog, facts.drills.all);
     let history = HistoryStatus::new(&catalog, &listing);
     Ok(ClusterData { repository, listing, catalog, history, drills, status })
@@ -155,6 +155,8 @@ fn render_figures(data: &ClusterData) -> Markup {
         PointSource::Backup => format!("revision {}, a backup", point.revision),
         PointSource::History => format!("revision {}, from history", point.revision),
     });
+    let source = source.into_iter().chain(status.lag.map(|lag| lag.to_string()));
+    let source = source.collect::<Vec<_>>().join("; ");
     let verified = match status.last_verification {
         Some(time) => html! { "last verification " (ui::ago(time)) },
         None => html! { "verified when it was taken" },
@@ -176,7 +178,7 @@ fn render_figures(data: &ClusterData) -> Markup {
     };
     html! {
         dl.stats {
-            (ui::stat("Restorable until", age(until.map(|it| it.time)), source.unwrap_or_default()))
+            (ui::stat("Restorable until", age(until.map(|it| it.time)), source))
             (ui::stat("Last backup", age(status.last_backup.map(|it| it.finished)), verified))
             (ui::stat("Recovery time", recovery, drilled))
             (ui::stat("Stored", humanize_bytes(stored), contents))

@@ -30,6 +30,8 @@ pub enum CaptureEvent {
     },
     Stored {
         segment: SegmentName,
+        /// It and the earlier segments have every write that was acknowledged by this time.
+        caught_up: jiff::Timestamp,
         spool_bytes: u64,
     },
     SpoolFull {

@@ -32,6 +32,9 @@ const SPREAD_MAX: Duration = Duration::from_secs(10);
 /// So many revisions may one watcher be ahead of the other, and they are still compared.
 const CHECKSUMS_MAX: usize = 1 << 16;
 
+/// How many probes are remembered while the capture is behind: those of over half an hour.
+const AWAITED_MAX: usize = 4096;
+
 pub(super) struct Recorder<'r> {
     recording: &'r Recording<'r>,
     /// The blocks of the open segment that precede the draft. The journal has their revisions.
@@ -47,8 +50,8 @@ pub(super) struct Recorder<'r> {
     /// The revision that the recording began after, and its fingerprint.
     joint: (Revision, u32),
     checksums: BTreeMap<Revision, u32>,
-    /// A revision that has not arrived yet, and a time at which the cluster had no later one.
-    awaited: Option<(Revision, Timestamp)>,
+    /// Revisions that have not arrived yet, each with a time at which the cluster had no later one.
+    awaited: BTreeMap<Revision, Timestamp>,
     /// Whether this recording has caught up with the cluster at least once.
     has_caught_up: bool,
     /// The end of the last sealed block.
@@ -71,7 +74,7 @@ impl<'r> Recorder<'r> {
             is_spool_full: false,
             joint: (previous.revisions().last, previous.fingerprint),
             checksums: BTreeMap::new(),
-            awaited: None,
+            awaited: BTreeMap::new(),
             has_caught_up: false,
             sealed_until: previous.until,
             clock: CaptureClock::new(ClockReading::now()),
@@ -175,9 +178,10 @@ impl<'r> Recorder<'r> {
                     self.note_caught_up(self.clock.date(asked)).await?;
                 }
             }
-            // The oldest is kept: a capture of a busy cluster might never reach the newest.
+            // The oldest are kept: a capture of a busy cluster might never reach the newest.
+            Observation::Newest(..) if self.awaited.len() >= AWAITED_MAX => {}
             Observation::Newest(revision, asked) => {
-                self.awaited.get_or_insert((revision, self.clock.date(asked)));
+                self.awaited.insert(revision, self.clock.date(asked));
             }
             Observation::Lost(revision) if revision > self.last_revision() => {
                 self.skip_hole(revision).await?;
@@ -206,7 +210,8 @@ impl<'r> Recorder<'r> {
             Observation::Lost(_) | Observation::AuthFingerprint(_) => {}
         }
         let last = self.last_revision();
-        if let Some((_, time)) = self.awaited.take_if(|(revision, _)| *revision <= last) {
+        let later = self.awaited.split_off(&last.saturating_add(1));
+        if let Some((_, time)) = std::mem::replace(&mut self.awaited, later).pop_last() {
             self.note_caught_up(time).await?;
         }
         self.recording.last.send_replace(last);
@@ -263,7 +268,8 @@ impl<'r> Recorder<'r> {
         // A time in the future would make every new base look too old.
         index.auth.changed = index.auth.changed.min(reading.wall);
         self.recording.auth_changed.set(index.auth.changed);
-        (self.draft.index, self.awaited, self.has_news) = (index, None, true);
+        self.awaited.clear();
+        (self.draft.index, self.has_news) = (index, true);
         self.cut_segment().await
     }
 

@@ -1,12 +1,15 @@
 //! A backup that has recorded where history ended is placed by that, and not by its writer's clock.
 
-use super::{BUMP, Scene, at};
+use super::{BUMP, Scene, at, time};
+use codec::Encoding;
 use repository::{
     BackupId,
+    history::{AuthState, Block, BlockIndex},
     lineage::{Evidence, Relation},
 };
 use serde_json::{Value, json};
 use std::fs;
+use units::Revision;
 
 /// Seconds by which a writer's clock is wrong.
 const SKEWS: [i64; 5] = [0, 95, -95, 2_000, -2_000];
@@ -67,4 +70,25 @@ async fn backup_behind_history_is_a_second_line() {
         let choice = scene.choose("latest").await;
         assert!(choice.warnings.contains("two lines of data"), "{skew}: {choice:?}");
     }
+}
+
+#[tokio::test]
+async fn time_takes_a_backup_that_a_lagging_capture_has_not_reached() {
+    let scene = Scene::new().await;
+    let timeline = scene.begin("a", 0, 100, 50).await;
+    scene.record(timeline, 0..10, 100).await;
+    let index = BlockIndex {
+        timeline,
+        after: Revision(101),
+        times: vec![at(20), at(40), at(60)],
+        until: at(60),
+        caught_up: at(10),
+        fingerprint: 1,
+        auth: AuthState::default(),
+    };
+    let block = Block::seal(&index, b"changes", &Encoding::default()).unwrap();
+    scene.access.repository.write_segment(&scene.access.cluster, &[block]).await.unwrap();
+    scene.back_up("a", 30, 500, 50);
+    assert_eq!(scene.choose(&time(25)).await.revision, 102);
+    assert_eq!(scene.choose(&time(50)).await.revision, 500);
 }

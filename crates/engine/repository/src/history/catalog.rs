@@ -1,8 +1,8 @@
 //! The history of a cluster as the names in the store tell it, and the stretches of it that can be restored.
 
 use super::{
-    BLOCK_BYTES_MAX, Block, BlockError, Mark, RevisionRange, SegmentName, Standing, TimelineId,
-    TimelineStart, names::HistoryNames, read_blocks, shared::parse_note,
+    BLOCK_BYTES_MAX, Block, BlockError, DatedRevision, Mark, RevisionRange, SegmentName, Standing,
+    TimelineId, TimelineStart, names::HistoryNames, read_blocks, shared::parse_note,
     succession::sort_by_last_live,
 };
 use crate::{
@@ -52,6 +52,8 @@ pub struct TimelineHistory {
     pub segments: Vec<ListedSegment>,
     /// What verifications and pruning have noted.
     pub verdicts: Vec<(Verdict, RevisionRange)>,
+    /// Its last revision, and a time by which the cluster had no later one, if that was read.
+    pub confirmed: Option<DatedRevision>,
 }
 
 /// A segment in the store.
@@ -379,6 +381,7 @@ impl Repository {
                 forked_at: next.and_then(|(_, next)| next.forked_at),
                 segments: Vec::new(),
                 verdicts: Vec::new(),
+                confirmed: None,
             }
         });
         let marks = marks.into_iter().filter_map(|(name, mark)| Some((name.parse().ok()?, mark)));

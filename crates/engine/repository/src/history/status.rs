@@ -158,7 +158,10 @@ impl StretchStatus {
                 revision: stretch.revisions.after,
                 time: stretch.bases[0].manifest.started,
             },
-            until: DatedRevision { revision: stretch.revisions.last, time: stretch.until() },
+            until: DatedRevision {
+                revision: stretch.revisions.last,
+                time: stretch.complete_until(),
+            },
             bases: stretch.bases.iter().map(|base| base.id()).collect(),
             unproved: stretch.revisions.subtract(&stretch.timeline.ranges_with(Verdict::Proved)),
         }

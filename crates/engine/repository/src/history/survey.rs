@@ -71,7 +71,9 @@ impl HistorySurveyor {
             list_backups(repository, cluster, self.backups.take(), now).await?;
         let listing = &self.backups.insert(backups).listing;
         let names = list_names(&mut self.summary, repository, listing, detail).await?;
-        let catalog = describe(repository, cluster, &names, &mut self.described).await?;
+        let mut catalog = describe(repository, cluster, &names, &mut self.described).await?;
+        // A writer may lack the permission to read segments, which `status` reports.
+        let _ = repository.confirm_history(cluster, &mut catalog).await;
         let status =
             HistoryStatus { segments: names.count, ..HistoryStatus::new(&catalog, listing) };
         Ok(HistorySurvey { catalog, listing, status, has_listed_pins })

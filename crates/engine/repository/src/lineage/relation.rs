@@ -13,7 +13,7 @@ const BUMP_MIN: u64 = 500_000_000;
 const SURVIVORS_MIN: usize = 3;
 
 /// etcd before 3.5.3 can save its raft index a little ahead of its data.
-const INDEX_TOLERANCE: u64 = 3;
+pub const INDEX_TOLERANCE: u64 = 3;
 
 /// A restore starts with a few raft entries, which can outnumber the revisions of fewer keys.
 const RESTORED_KEYS_MIN: u64 = 20;

@@ -135,9 +135,9 @@ impl CaptureState {
             CaptureEvent::Spooled { spool_bytes } | CaptureEvent::SpoolFull { spool_bytes } => {
                 self.spool_bytes = spool_bytes;
             }
-            CaptureEvent::Stored { segment, spool_bytes } => {
+            CaptureEvent::Stored { segment, caught_up, spool_bytes } => {
                 self.spool_bytes = spool_bytes;
-                self.record_segment(segment.timeline, segment.revisions, segment.until);
+                self.record_segment(segment.timeline, segment.revisions, caught_up);
             }
             CaptureEvent::Surveyed(status) => self.record_survey(Some(*status)),
             CaptureEvent::Failed { activity, .. } => {

@@ -35,7 +35,7 @@ impl Stored {
         // The real root would show the API servers that other tests start and stop.
         expected.discovery_root = expected.discovery_root.map(|_| self.root.path().join("host"));
         let facts = FactsReader::default().read(&self.repository, &cluster.name, before(0)).await;
-        let place = (repository, self.repository.store().url());
+        let place = (repository, self.repository.store());
         let evidence =
             Evidence::on_this_host(&facts.unwrap(), cluster, place, &expected, before(0));
         let status = judge_after(0, &evidence, &expected);

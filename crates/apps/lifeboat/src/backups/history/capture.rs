@@ -147,7 +147,7 @@ fn log_warning(text: &dyn std::fmt::Display) {
 
 fn print_event(context: &CommandContext, event: &CaptureEvent) {
     match event {
-        CaptureEvent::Stored { segment, spool_bytes } if context.format == Format::Json => {
+        CaptureEvent::Stored { segment, spool_bytes, .. } if context.format == Format::Json => {
             let line = json!({"timeline": segment.timeline.number, "revision": segment.revisions.last, "until": segment.until, "spool_bytes": spool_bytes});
             // A reader that has gone is no reason to stop recording.
             let _ = output::print_result(&output::to_json_line(&line));

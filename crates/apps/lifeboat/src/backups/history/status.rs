@@ -44,8 +44,11 @@ impl StatusArgs {
             let repository = self.repository.open().await?;
             let filter = BackupFilter { clusters: self.clusters, since: None, until: None };
             for cluster in filter.clusters(&repository).await? {
-                let (catalog, listing) =
+                let (mut catalog, listing) =
                     (repository.history(&cluster).await?, repository.backups(&cluster).await?);
+                if let Err(error) = repository.confirm_history(&cluster, &mut catalog).await {
+                    warning!("{}", etcd_live::one_line(&error));
+                }
                 catalog.unreadable.iter().for_each(|error| warning!("{error}"));
                 let (status, now) = (&HistoryStatus::new(&catalog, &listing), Timestamp::now());
                 let lag_seconds =

@@ -43,6 +43,15 @@ fn write_remedy(
     };
     match finding.kind {
         FindingKind::NoBackup => format!("see the {READY} condition"),
+        FindingKind::ClusterSplit => {
+            "compare the members' lists with `etcdctl member list`, and look for --force-new-cluster in their command".to_owned()
+        }
+        FindingKind::ClusterChanged => format!(
+            "if etcd has lost its data, create an EtcdRestore; if it was restored or replaced on purpose, back it up: {back_up}"
+        ),
+        FindingKind::BackupBlocked => {
+            format!("check etcd and spec.template.spec.cluster, and then back up: {back_up}")
+        }
         FindingKind::BackupStale => format!("see the {READY} condition; to back up now: {back_up}"),
         FindingKind::BackupDamaged if finding.severity == Severity::Warning => {
             command("check the store; `lifeboat verify --all` names them")
