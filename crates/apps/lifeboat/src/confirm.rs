@@ -20,10 +20,19 @@ pub(crate) fn confirm_unless(interrupt: Option<&Interrupt>) -> Result<(), Failur
         return Err(refused("cannot prompt for confirmation: standard input is not a terminal"));
     }
     stderr_text!("Continue? [y/N] ");
-    match read_typed_line(interrupt)?.trim().to_lowercase().as_str() {
-        "y" | "yes" => Ok(()),
+    match read_yes_or_no(interrupt)? {
+        Some(true) => Ok(()),
         _ => Err(refused("cancelled; nothing was changed")),
     }
+}
+
+/// Reads the answer to a question. Returns `None` if it is neither yes nor no.
+pub(crate) fn read_yes_or_no(interrupt: Option<&Interrupt>) -> Result<Option<bool>, Failure> {
+    Ok(match read_typed_line(interrupt)?.trim().to_lowercase().as_str() {
+        "y" | "yes" => Some(true),
+        "n" | "no" => Some(false),
+        _ => None,
+    })
 }
 
 /// Reads a line from standard input, unless a signal comes first.

@@ -1,7 +1,7 @@
 //! `--accept-loss`, and the question that replaces it on a terminal.
 
 use crate::{
-    confirm::read_typed_line,
+    confirm::read_yes_or_no,
     interrupt::Interrupt,
     line_prompt::{has_terminal, restart_with},
     report::{Exit, Failure},
@@ -69,6 +69,5 @@ fn ask(failure: &Failure) -> Result<bool, Failure> {
     stderr_line!("{}", etcd_live::one_line(&*failure.error));
     failure.help.iter().for_each(|help| stderr_line!("help: {help}"));
     stderr_text!("Accept this loss? [y/N] ");
-    let answer = read_typed_line(Some(&interrupt))?;
-    Ok(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes"))
+    Ok(read_yes_or_no(Some(&interrupt))? == Some(true))
 }

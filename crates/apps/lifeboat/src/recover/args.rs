@@ -8,7 +8,7 @@ use crate::{
 };
 use history::RestorePoint;
 use hosts::{spec::ClusterSpec, transfer::TransferHash};
-use recover::{AgentProgram, DiscoveredCluster, Fleet, RecoveryPlan, RunStore};
+use recover::{AgentProgram, DiscoveredCluster, Fleet, RunStore};
 use settings::Span;
 use std::{
     path::{Path, PathBuf},
@@ -60,18 +60,6 @@ impl PatienceArgs {
     /// Prepares the connections to the hosts, and shows their progress.
     pub(super) fn connect(&self, spec: &ClusterSpec) -> Result<Fleet, Failure> {
         Ok(Fleet::new(spec, show_progress(spec))?.with_patience(self.patience))
-    }
-
-    /// The same for a stored run, which may also query members on other hosts.
-    pub(super) fn connect_run(
-        &self,
-        plan: &RecoveryPlan,
-        login: Option<(String, String)>,
-    ) -> Result<Fleet, Failure> {
-        let mut fleet = self.connect(&plan.spec)?;
-        plan.replace.iter().for_each(|replace| fleet.set_peers(&replace.peers));
-        fleet.login = login;
-        Ok(fleet)
     }
 }
 

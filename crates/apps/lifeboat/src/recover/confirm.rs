@@ -1,7 +1,7 @@
 //! A person is asked, and may press Ctrl-C at any time.
 
 use crate::{
-    confirm::read_typed_line,
+    confirm::{read_typed_line, read_yes_or_no},
     context::block_on,
     interrupt::Interrupt,
     report::{Exit, Failure},
@@ -42,15 +42,10 @@ pub(super) fn confirm_by_name(
 pub(super) fn ask_yes_or_no(question: &str, interrupt: &Interrupt) -> Result<bool, Failure> {
     crate::stderr::clear_live_table();
     stderr_text!("\n{question} [yes/no] ");
-    match read_typed_line(Some(interrupt))?.trim().to_lowercase().as_str() {
-        "y" | "yes" => Ok(true),
-        "n" | "no" => Ok(false),
-        _ => Err(Failure::new(
-            Exit::Refused,
-            "the answer is neither yes nor no",
-            "run the same command again; nothing was stopped",
-        )),
-    }
+    read_yes_or_no(Some(interrupt))?.ok_or_else(|| {
+        let help = "run the same command again; nothing was stopped";
+        Failure::new(Exit::Refused, "the answer is neither yes nor no", help)
+    })
 }
 
 /// Runs the future until it ends or a signal comes.

@@ -69,7 +69,8 @@ impl RollbackArgs {
         next.set_run(&runs, &plan.run);
         let is_local = plan.replace.as_ref().is_some_and(|it| !it.peers.is_empty());
         let options = is_local.then(|| context.connection.connect_options()).transpose()?;
-        let fleet = self.patience.connect_run(&plan, options.as_ref().and_then(to_login))?;
+        let mut fleet = self.patience.connect(&plan.spec)?.with_peers_of(&plan);
+        fleet.login = options.as_ref().and_then(to_login);
         let run = RecoveryRun { plan: &plan, journal: &journal, fleet: &fleet };
         let interrupt = Interrupt::watch()?;
         let stage = unless_interrupted(&interrupt, run.prepare_rollback());

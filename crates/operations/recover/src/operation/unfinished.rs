@@ -67,8 +67,8 @@ fn find_outdated<F: Frontend>(
             plan = plan.clone().with_current_spec(spec).unwrap_or(plan);
             plan.by = Some(runs.current_holder()?);
             plan.agent = frontend.read_program().map_err(RecoveryError::Frontend)?;
-            let mut fleet = frontend.connect(&plan.spec).map_err(RecoveryError::Frontend)?;
-            plan.replace.iter().for_each(|replace| fleet.set_peers(&replace.peers));
+            let fleet = frontend.connect(&plan.spec).map_err(RecoveryError::Frontend)?;
+            let fleet = fleet.with_peers_of(&plan);
             let run = RecoveryRun { plan: &plan, journal: &journal, fleet: &fleet };
             wait(frontend, run.find_standing(successor.replaced_member().is_none()))
                 .map_err(|error| error.leaving(&plan))?

@@ -71,13 +71,22 @@ impl Fleet {
     }
 
     /// Also queries these members, at their client URLs.
-    pub fn set_peers(&mut self, peers: &BTreeMap<String, Vec<String>>) {
+    pub(crate) fn set_peers(&mut self, peers: &BTreeMap<String, Vec<String>>) {
         let describe = |(name, client_urls): (String, _)| ResolvedHost {
             label: name.clone(),
             member: Some(MemberSpec { name, peer_urls: Vec::new(), client_urls }),
             ..self.hosts[0].clone()
         };
         self.peers = peers.clone().into_iter().map(describe).collect();
+    }
+
+    /// Adds the members on other hosts that a stored run queries.
+    #[must_use]
+    pub fn with_peers_of(mut self, plan: &crate::RecoveryPlan) -> Self {
+        if let Some(replace) = &plan.replace {
+            self.set_peers(&replace.peers);
+        }
+        self
     }
 
     pub(super) fn hosts_and_peers(&self) -> impl Iterator<Item = &ResolvedHost> {
