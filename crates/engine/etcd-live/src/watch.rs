@@ -2,7 +2,7 @@
 //!
 //! The events of an unfiltered watch, in their order, are the records of bucket `key` byte for byte.
 
-use crate::error::{LiveError, Peer, Request};
+use crate::{Connection, error::LiveError};
 use etcd_rpc::{Status, Streaming, WatchResponse};
 use etcd_schema::{EtcdRelease, KeyValue};
 use tonic::Code;
@@ -31,32 +31,127 @@ pub enum WatchBatch {
     TooLarge,
 }
 
+/// The largest response that is accepted at first. Memory of that size stays allocated.
+const USUAL_BYTES_MAX: usize = 32 << 20;
+
+/// The time that etcd needs to build a fragment is quadratic in its number of events.
+const FRAGMENT_EVENTS_MAX: usize = 4096;
+
+/// How a watch receives its responses. If one does not fit, the watch is opened again in the next way.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Delivery {
+    /// Complete responses of the usual size, which cost etcd the least.
+    Usual,
+    /// Fragments, so that catching up with large values takes little memory.
+    Fragments,
+    /// Complete responses up to the caller's limit, for a revision with very many keys.
+    Large { has_arrived: bool },
+}
+
 /// An open watch. It is silent for as long as nothing is written.
 #[derive(Debug)]
 pub struct WatchStream {
-    peer: Peer,
-    messages: Streaming<WatchResponse>,
+    connection: Connection,
+    from: Revision,
+    response_bytes_max: usize,
+    delivery: Delivery,
+    /// None until the watch is opened again.
+    messages: Option<Streaming<WatchResponse>>,
+    /// The last revision that was returned.
+    returned: Revision,
+    /// The last revision of a fragment, of which the next one may have more.
+    incomplete: Option<(Revision, Vec<WatchedChange>)>,
 }
 
 impl WatchStream {
-    /// Reads the server's first message, which says whether it has taken the watch.
+    /// Waits until the server has confirmed the watch.
     pub(crate) async fn open(
-        peer: Peer,
-        messages: Streaming<WatchResponse>,
+        connection: Connection,
+        from: Revision,
+        response_bytes_max: usize,
     ) -> Result<Self, LiveError> {
-        let mut stream = Self { peer, messages };
+        let mut stream = Self {
+            connection,
+            from,
+            response_bytes_max,
+            delivery: Delivery::Usual,
+            messages: None,
+            returned: Revision::UNSET,
+            incomplete: None,
+        };
         stream.next().await.map(|_| stream)
     }
 
     /// Waits for the next message. Nothing is lost if the future is dropped.
     pub async fn next(&mut self) -> Result<WatchBatch, LiveError> {
-        let batch = match self.messages.message().await {
-            Ok(Some(message)) => parse_response(message),
+        let mut revisions = match self.receive().await? {
+            WatchBatch::Revisions(revisions) => revisions,
+            WatchBatch::TooLarge if self.delivery == Delivery::Usual => {
+                self.reopen(Delivery::Fragments);
+                Vec::new()
+            }
+            WatchBatch::TooLarge if self.delivery == Delivery::Fragments => {
+                self.reopen(Delivery::Large { has_arrived: false });
+                Vec::new()
+            }
+            end => return Ok(end),
+        };
+        revisions.retain(|(revision, _)| *revision > self.returned);
+        if let Some((last, _)) = revisions.last() {
+            self.returned = *last;
+            match self.delivery {
+                // A new watch repeats the last revision, so that must not be the large one.
+                Delivery::Large { has_arrived: false } => {
+                    self.delivery = Delivery::Large { has_arrived: true };
+                }
+                Delivery::Large { has_arrived: true } => self.reopen(Delivery::Usual),
+                Delivery::Usual | Delivery::Fragments => {}
+            }
+        }
+        Ok(WatchBatch::Revisions(revisions))
+    }
+
+    fn reopen(&mut self, delivery: Delivery) {
+        (self.delivery, self.messages, self.incomplete) = (delivery, None, None);
+    }
+
+    async fn receive(&mut self) -> Result<WatchBatch, LiveError> {
+        let bytes_max = match self.delivery {
+            Delivery::Large { .. } => self.response_bytes_max,
+            Delivery::Usual | Delivery::Fragments => self.response_bytes_max.min(USUAL_BYTES_MAX),
+        };
+        let messages = match &mut self.messages {
+            Some(messages) => messages,
+            closed => {
+                // A compaction can leave the first revision of a watch incomplete, so it is one
+                // that was returned before.
+                let from = self.from.max(self.returned);
+                let fragment = self.delivery == Delivery::Fragments;
+                closed.insert(self.connection.start_watch(from, fragment, bytes_max).await?)
+            }
+        };
+        let batch = match messages.message().await {
+            Ok(Some(message)) => self.assemble(message, bytes_max),
             Ok(None) => Err(Status::unavailable("the server closed the watch")),
             Err(status) if is_too_large(&status) => Ok(WatchBatch::TooLarge),
             Err(status) => Err(status),
         };
-        batch.map_err(|status| self.peer.failed(Request::Watch, status))
+        batch.map_err(|status| self.connection.fail_watch(status))
+    }
+
+    /// Holds back the last revision of a fragment.
+    fn assemble(&mut self, message: WatchResponse, bytes_max: usize) -> Result<WatchBatch, Status> {
+        if message.fragment && message.events.len() > FRAGMENT_EVENTS_MAX {
+            return Ok(WatchBatch::TooLarge);
+        }
+        let is_cut = message.fragment || message.events.is_empty();
+        let mut batch = parse_response(message, self.incomplete.take())?;
+        if let WatchBatch::Revisions(revisions) = &mut batch {
+            self.incomplete = revisions.pop_if(|_| is_cut);
+        }
+        let held = self.incomplete.iter().flat_map(|(_, changes)| changes);
+        let held_bytes: usize = held.map(|change| change.record.len()).sum();
+        Ok(if held_bytes > bytes_max { WatchBatch::TooLarge } else { batch })
     }
 }
 
@@ -69,8 +164,11 @@ fn is_too_large(status: &Status) -> bool {
     }
 }
 
-/// etcd never splits a revision between responses, unless a watch asks for fragments.
-fn parse_response(message: WatchResponse) -> Result<WatchBatch, Status> {
+/// Groups the events by revision, after the part of one that an earlier fragment had.
+fn parse_response(
+    message: WatchResponse,
+    incomplete: Option<(Revision, Vec<WatchedChange>)>,
+) -> Result<WatchBatch, Status> {
     if message.compact_revision > 0 {
         return Ok(WatchBatch::Compacted(Revision(message.compact_revision)));
     }
@@ -81,7 +179,7 @@ fn parse_response(message: WatchResponse) -> Result<WatchBatch, Status> {
             reason.split_once("desc = ").map_or(&**reason, |(_, text)| text),
         ));
     }
-    let mut revisions: Vec<(Revision, Vec<WatchedChange>)> = Vec::new();
+    let mut revisions = Vec::from_iter(incomplete);
     for event in message.events {
         let kv =
             KeyValue::parse(&event.kv).map_err(|error| Status::data_loss(error.to_string()))?;
@@ -113,7 +211,7 @@ pub fn find_release_with_sound_watch(version: &str) -> Option<&'static str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Refusal;
+    use crate::{Refusal, Request, error::Peer};
 
     #[test]
     fn response_above_the_limit_of_etcd_is_too_large() {
@@ -127,7 +225,7 @@ mod tests {
         let cancel_reason =
             "rpc error: code = Unauthenticated desc = etcdserver: invalid auth token".to_owned();
         let message = WatchResponse { canceled: true, cancel_reason, ..Default::default() };
-        let status = parse_response(message).unwrap_err();
+        let status = parse_response(message, None).unwrap_err();
         let error = Peer::new("127.0.0.1:1".parse().unwrap()).failed(Request::Watch, status);
         assert_eq!(error.refusal(), Some(&Refusal::TokenExpired));
     }

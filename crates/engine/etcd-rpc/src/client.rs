@@ -85,19 +85,13 @@ impl Client {
         }
     }
 
-    /// Watches the keys below `range_end` (a zero byte: all keys) from a revision on. The server's
-    /// refusal may come as the stream's first message. A response above `response_bytes_max` ends
-    /// the stream.
-    ///
-    /// It does not ask for fragments: the time that etcd needs to build one is quadratic in its
-    /// number of events.
+    /// Opens a watch. The server's refusal may come as the stream's first message. A response above
+    /// `response_bytes_max` ends the stream.
     pub async fn watch(
         &self,
-        range_end: Vec<u8>,
-        start_revision: i64,
+        create: WatchCreateRequest,
         response_bytes_max: usize,
     ) -> Result<Streaming<WatchResponse>, Status> {
-        let create = WatchCreateRequest { key: vec![0], range_end, start_revision };
         let requests = tokio_stream::once(WatchRequest { create_request: Some(create) })
             .chain(tokio_stream::pending());
         let mut request = with_token(requests, self.login().as_deref());

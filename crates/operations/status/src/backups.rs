@@ -222,8 +222,7 @@ pub(crate) fn report_fall(fallen: &FallenRevision) -> Vec<Finding> {
     }
 }
 
-/// Warns if most keys are gone. It is not a problem, because a deletion or the restore of an
-/// earlier point may be intended.
+/// Warns if most keys are gone. It is not a problem, because a deletion may be intended.
 pub(crate) fn check_keys(
     listing: &Listing,
     losses: &Losses,
@@ -233,7 +232,10 @@ pub(crate) fn check_keys(
     let report = |loss: &Loss| {
         let next = listing.find_first_after(loss);
         let is_reported = losses.list_open().any(|it| !it.is_certain() && it.after.backup == next);
-        (!is_reported)
+        // The user has chosen to restore a point with fewer keys.
+        let is_chosen =
+            listing.get(loss.after.backup).is_some_and(|it| it.manifest.is_first_after_restore());
+        (!is_reported && !is_chosen)
             .then(|| Finding::warning(FindingKind::KeyLoss, loss.to_string(), loss.advice()))
     };
     losses.list_deletions(&last.manifest, now).filter_map(report).collect()

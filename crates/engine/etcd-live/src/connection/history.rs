@@ -4,7 +4,7 @@ use super::{Connection, HEALTH_KEY, identity::nonce, read_of};
 use crate::{Header, LiveError, Request, WatchStream};
 use etcd_rpc::{
     AuthRoleGetRequest, AuthRoleListRequest, AuthStatusRequest, AuthUserGetRequest,
-    AuthUserListRequest, LeaseTimeToLiveRequest,
+    AuthUserListRequest, LeaseTimeToLiveRequest, Streaming, WatchCreateRequest, WatchResponse,
 };
 use etcd_schema::{Crc32c, EtcdRelease};
 use tokio::time::timeout;
@@ -44,6 +44,18 @@ impl Connection {
         response_bytes_max: usize,
     ) -> Result<WatchStream, LiveError> {
         self.refuse_namespace().await?;
+        let opening = WatchStream::open(self.clone(), from, response_bytes_max);
+        timeout(self.command_timeout, opening)
+            .await
+            .map_err(|_| self.peer.silent(Request::Watch, self.command_timeout))?
+    }
+
+    pub(crate) async fn start_watch(
+        &self,
+        from: Revision,
+        fragment: bool,
+        response_bytes_max: usize,
+    ) -> Result<Streaming<WatchResponse>, LiveError> {
         // A proxy merges watches of the same range, even into one that etcd has cancelled, and then
         // loses events. So this one gets a range of its own, which ends beyond any plausible key.
         let range_end = if self.is_proxy().await? {
@@ -51,14 +63,14 @@ impl Connection {
         } else {
             vec![0]
         };
-        let opening = async {
-            let messages = self.client.watch(range_end, from.0, response_bytes_max).await;
-            let messages = messages.map_err(|status| self.peer.failed(Request::Watch, status))?;
-            WatchStream::open(self.peer.clone(), messages).await
-        };
-        timeout(self.command_timeout, opening)
-            .await
-            .map_err(|_| self.peer.silent(Request::Watch, self.command_timeout))?
+        let request =
+            WatchCreateRequest { key: vec![0], range_end, start_revision: from.0, fragment };
+        let messages = self.client.watch(request, response_bytes_max).await;
+        messages.map_err(|status| self.fail_watch(status))
+    }
+
+    pub(crate) fn fail_watch(&self, status: etcd_rpc::Status) -> LiveError {
+        self.peer.failed(Request::Watch, status)
     }
 
     /// The header of a linearizable read. No write that was acknowledged before this call has a higher revision.

@@ -137,7 +137,11 @@ impl CaptureEvent {
     /// Whether a person should look at it.
     pub fn is_warning(&self) -> bool {
         match self {
-            Self::TimelineBegan(start) => start.id.number > 1,
+            // A restore is the user's own decision.
+            Self::TimelineBegan(start) => {
+                start.id.number > 1
+                    && start.relation != Some(repository::lineage::Relation::Restored)
+            }
             Self::LossyRelease { .. }
             | Self::Proxy(_)
             | Self::SpoolFull { .. }

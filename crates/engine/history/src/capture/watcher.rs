@@ -180,6 +180,13 @@ impl MemberWatcher<'_> {
                 }
             };
             is_repeating &= revisions.is_empty();
+            // No revision was discarded, so the first one is complete only if it is not compacted.
+            if discarded < from && revisions.first().is_some_and(|(first, _)| *first == from) {
+                let compacted = self.connection().find_compact_revision(discarded).await?;
+                if compacted >= from {
+                    return Ok(WatchEnd::Lost(compacted));
+                }
+            }
             let received = Instant::now().into_std();
             revisions.retain(|(revision, _)| *revision > discarded);
             let (before, mut delivered) = (self.delivered(), self.delivered());
