@@ -284,6 +284,22 @@ async fn nothing_is_merged_in_a_bucket_that_was_locked_after_its_first_objects()
 
 /// With fragments, which have at most 2 MiB, no response would exceed the limit.
 #[tokio::test]
+async fn catch_up_above_the_limit_leaves_no_gap() {
+    let mut rig = Rig::new();
+    rig.add_slot();
+    rig.run_until(|event| matches!(event, CaptureEvent::BaseMade { .. })).await;
+    // The new capture does not run yet, so etcd has these for it in one response.
+    rig.restart();
+    (0..100).for_each(|number| rig.etcd.put(&format!("large/{number}"), &"x".repeat(64 << 10)));
+    let written = rig.write().await;
+
+    let repository = Repository::open(rig.job.target.store.clone()).await.unwrap();
+    let catalog = repository.history(&rig.job.cluster).await.unwrap();
+    let [timeline] = &catalog.timelines[..] else { panic!("{:?}", catalog.timelines) };
+    assert_eq!(timeline.list_gaps(), [RevisionRange { after: written, last: Revision::MAX }]);
+}
+
+#[tokio::test]
 async fn revision_above_the_limit_becomes_one_gap_and_a_new_base() {
     let mut rig = Rig::new();
     rig.add_slot();

@@ -62,7 +62,10 @@ impl Evidence {
         if earlier.is_some_and(|earlier| earlier.observed > probe.observed) {
             return false;
         }
-        let may_have_changed = probe.may_have_changed_since(earlier);
+        let compared = self.stored.as_ref().zip(probe.position());
+        let differs = compared.is_some_and(|(stored, it)| stored.compare_position(it).is_some());
+        let may_have_changed = probe.may_have_changed_since(earlier)
+            || (differs && !self.has(FindingKind::ClusterChanged));
         earlier.inspect(|earlier| probe.follow(earlier));
         self.running = Some(probe);
         may_have_changed && self.last_backup.is_some()
@@ -78,7 +81,7 @@ impl Evidence {
 }
 
 impl StoredData {
-    pub(crate) fn compare_position(&self, running: &Position) -> Option<String> {
+    fn compare_position(&self, running: &Position) -> Option<String> {
         let (base, id) = (&self.base, &running.cluster_id);
         if let Some(stored) = base.etcd.cluster_id.as_ref().filter(|stored| *stored != id) {
             return Some(format!("it has cluster ID {id}, and backup {} has {stored}", base.id));

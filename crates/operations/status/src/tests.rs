@@ -416,7 +416,7 @@ async fn an_idle_cluster_with_only_a_capture_is_protected() {
 #[tokio::test]
 async fn a_gap_is_a_problem_only_until_a_base_covers_it() {
     for (resumed, open, covered) in [
-        (1, &["(history_gap)"][..], &["(history_gap)"][..]),
+        (1, &["history_gap"][..], &["(history_gap)"][..]),
         (HOUR, &["history_gap"][..], &["(history_gap)"][..]),
         (2 * DAY, &["history_gap"][..], &OK[..]),
     ] {
@@ -507,7 +507,7 @@ async fn a_restored_cluster_is_protected_on_its_new_timeline() {
     stored.segment(stored.timeline(1, HOUR), [10, 20], [HOUR, 30]);
     (stored.cluster_id, stored.keys) = ("bb", 20);
     stored.segment(stored.timeline(2, 1), [BUMPED, BUMPED + 5], [1, 0]);
-    assert_eq!(stored.findings(HISTORY).await, OK, "the base is still being created");
+    assert_eq!(stored.findings(HISTORY).await, ["history_no_base"], "`latest` has the old data");
     stored.backup(BUMPED, 1);
     assert_eq!(stored.findings(HISTORY).await, ["(key_loss)"], "only a warning");
     let point = stored.status(HISTORY).await.restorable_until.unwrap();

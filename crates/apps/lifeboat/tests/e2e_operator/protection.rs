@@ -60,7 +60,7 @@ async fn restored_cluster_is_backed_up_without_waiting_for_the_schedule() {
 
     cluster.stop_all();
     let data = cluster.set_data_aside().join(cluster.members()[0].name());
-    run_on_store(&world, &["restore", "--yes", "--data-dir", data.to_str().unwrap()]).ok();
+    run_on_store(&world, &["restore", "--data-dir", data.to_str().unwrap()]).ok();
     cluster.start_all();
     wait_for_verdict(&world, "NoFindings", 2).await;
 }

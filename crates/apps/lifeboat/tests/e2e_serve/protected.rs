@@ -58,6 +58,8 @@ struct Scene {
     random: SplitMix,
     /// Each key that the running cluster has, and when its write was acknowledged.
     written: Vec<(String, Timestamp)>,
+    /// How many of them the snapshot for a manual restore has.
+    saved_writes: usize,
 }
 
 impl Scene {
@@ -97,6 +99,7 @@ http: {{listen: '127.0.0.1:0'}}
             has_history,
             random,
             written,
+            saved_writes: 0,
         }
     }
 
@@ -264,11 +267,17 @@ http: {{listen: '127.0.0.1:0'}}
         }
     }
 
-    /// Restores the snapshot from before the first write, and passes the stored revision.
+    fn save_snapshot(&mut self) {
+        let file = self.settings.path("old.db");
+        self.cluster.try_etcdctl_at(0, ["snapshot", "save", text(&file)]).ok();
+        self.saved_writes = self.written.len();
+    }
+
+    /// Restores that snapshot, and passes the stored revision.
     fn restore_manually(&mut self) {
         let revision = self.cluster.revision();
         self.cluster.restore_with_etcdutl(&self.settings.path("old.db"));
-        self.written.clear();
+        self.written.truncate(self.saved_writes);
         while self.cluster.revision() <= revision {
             self.write(1);
         }
@@ -284,8 +293,8 @@ http: {{listen: '127.0.0.1:0'}}
 fn run_seed(seed: u64, has_history: bool, end: fn(&mut Scene)) {
     println!("seed {seed}");
     let mut scene = Scene::new(seed, has_history);
-    let old = scene.settings.path("old.db");
-    scene.cluster.try_etcdctl_at(0, ["snapshot", "save", text(&old)]).ok();
+    scene.write(1);
+    scene.save_snapshot();
     scene.write(1);
     scene.start_daemon();
     scene.check_no_alarm("at the start");

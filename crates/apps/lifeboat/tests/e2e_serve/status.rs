@@ -127,7 +127,7 @@ fn daemon_backs_up_a_cluster_that_was_restored_while_it_ran() {
 
     cluster.stop_all();
     let (data, file) = (cluster.set_data_aside(), settings.file());
-    let mut restore = lifeboat().command(["restore", "--yes", "--config", text(&file)]);
+    let mut restore = lifeboat().command(["restore", "--config", text(&file)]);
     testbed::Run::of(restore.arg("--data-dir").arg(data.join(cluster.members()[0].name()))).ok();
     cluster.start_all();
     daemon.wait_for_metric("lifeboat_backups_total{cluster=\"c\",repository=\"disk\"} 2");
