@@ -32,6 +32,7 @@ pub use event::{CaptureActivity, CaptureEvent};
 pub use options::{CaptureJob, CaptureOptions, InvalidOption};
 pub use recording::WATCHERS;
 pub use spool::list_spooled;
+pub(crate) use watcher::add_ttls;
 
 use crate::{HistoryAccess, HistoryError, run_blocking};
 use advice::{Explain, FailureKind};

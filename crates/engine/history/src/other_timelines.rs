@@ -40,7 +40,7 @@ impl<'a> Candidates<'a> {
                 && manifest.started <= time
                 && backup.unfit_reason().is_none()
         });
-        let last = live.max_by_key(|backup| backup.manifest.started)?;
+        let last = live.max_by_key(|backup| backup.manifest.position())?;
         timeline.bases(self.listing).iter().all(|base| base.id() != last.id()).then_some(last)
     }
 

@@ -10,6 +10,7 @@ use repository::{
     listing::{FallenRevision, ListedBackup, Listing, NAME_DELAY_MAX, UnfitReason},
     retention::{Policy, RetentionCandidate, Soundness, decide_all},
 };
+use settings::HISTORY_LAG_ALLOWED;
 use std::collections::BTreeSet;
 use units::{Revision, ago};
 
@@ -28,8 +29,9 @@ pub(crate) fn find_last(listing: &Listing, now: Timestamp) -> Option<&ListedBack
     })
 }
 
+/// Whether the time is so far ahead that it would stay recent for more than the allowed interval.
 pub(crate) fn is_future(time: Timestamp, now: Timestamp) -> bool {
-    time.duration_since(now) > CLOCK_SKEW_MAX
+    time > now && time.duration_since(now).unsigned_abs() > HISTORY_LAG_ALLOWED
 }
 
 pub(crate) fn report_no_backup(message: &str) -> Finding {

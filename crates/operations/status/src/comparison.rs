@@ -5,7 +5,8 @@ use crate::{
     RunningCluster,
     running::{ClusterState, Member, Position, STEP_TIMEOUT},
 };
-use advice::advise;
+use ::history::{RecentWrites, WritesMatch};
+use advice::{Advice, advise};
 use etcd_live::{Connector, Endpoint, LiveError};
 use futures::future::BoxFuture;
 use jiff::Timestamp;
@@ -22,6 +23,8 @@ pub(crate) struct StoredData {
     pub(crate) base: Manifest,
     /// Whether history follows it. A capture compares the contents itself.
     pub(crate) has_history: bool,
+    /// The end of that history, if its capture seems to have stopped.
+    pub(crate) unattended_end: Option<RecentWrites>,
 }
 
 /// Why a writer's attempts to back up have failed.
@@ -47,7 +50,8 @@ impl Evidence {
                 (&self.stored, running.position(), member)
             {
                 let difference = match stored.compare_position(position) {
-                    None if !stored.has_history => stored.compare_contents(&member).await,
+                    None if stored.has_history => stored.compare_end(&member, position).await,
+                    None => stored.compare_contents(&member).await,
                     found => found,
                 };
                 self.findings.extend(difference.map(|why| report_change(&why)));
@@ -109,6 +113,15 @@ impl StoredData {
         })
     }
 
+    async fn compare_end(&self, member: &Member, running: &Position) -> Option<String> {
+        match self.unattended_end.as_ref()?.compare(&member.connection, running.revision).await {
+            WritesMatch::Differs(revision) => {
+                Some(format!("its revision {revision} differs from the recorded one"))
+            }
+            WritesMatch::Same | WritesMatch::Unknown => None,
+        }
+    }
+
     /// Finds a clone or a reverted disk that has passed the stored revision. A member that fails to
     /// answer shows no difference.
     async fn compare_contents(&self, member: &Member) -> Option<String> {
@@ -136,13 +149,13 @@ fn report_change(why: &str) -> Finding {
     Finding::problem(FindingKind::ClusterChanged, message, advise_change())
 }
 
-pub(crate) fn advise_change() -> advice::Advice {
+pub(crate) fn advise_change() -> Advice {
     advise!(
         "if you restored or replaced etcd on purpose, run `lifeboat backup`; otherwise run `lifeboat doctor`"
     )
 }
 
-pub(crate) fn advise_split() -> advice::Advice {
+pub(crate) fn advise_split() -> Advice {
     advise!(
         "run `lifeboat doctor`; if one endpoint is not this cluster's, remove it from the settings"
     )
@@ -179,7 +192,7 @@ pub(crate) fn check_running(
     Some(Finding::problem(FindingKind::BackupBlocked, message, advise_blocked()))
 }
 
-pub(crate) fn advise_blocked() -> advice::Advice {
+pub(crate) fn advise_blocked() -> Advice {
     advise!("correct the cause, and run `lifeboat backup`; if etcd is down, run `lifeboat doctor`")
 }
 
@@ -198,7 +211,11 @@ pub(crate) fn measure_lag(
     point: RestorablePoint,
     running: Option<&RunningCluster>,
     now: Timestamp,
-) -> Lag {
+) -> Option<Lag> {
+    // The writer's clock is ahead, so the age of the point is unknown.
+    if point.time.duration_since(now).as_secs() > 0 {
+        return None;
+    }
     let mut lag_start = point.time;
     let mut writes = None;
     if let Some((running, position)) = running.and_then(|it| Some((it, it.position()?))) {
@@ -210,5 +227,5 @@ pub(crate) fn measure_lag(
         writes = Some(unstored);
     }
     let millis = u64::try_from(now.duration_since(lag_start).as_millis()).unwrap_or(0);
-    Lag { seconds: millis.div_ceil(1000), writes }
+    Some(Lag { seconds: millis.div_ceil(1000), writes })
 }

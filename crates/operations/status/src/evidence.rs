@@ -8,6 +8,7 @@ use crate::{
     files, history, keys, lines,
     sample::Sample,
 };
+use ::history::{HistoryAccess, RecentWrites};
 use advice::Advice;
 use futures::FutureExt;
 use jiff::Timestamp;
@@ -41,6 +42,8 @@ pub struct ClusterFacts {
     pub contradiction: Option<SeveralLines>,
     /// What the writers have reported since the last backup.
     pub(crate) reports: Vec<WriterReport>,
+    /// Reads history, as far as that needs no key.
+    pub(crate) access: HistoryAccess,
 }
 
 /// Reads the facts once, with the name of every history segment.
@@ -106,6 +109,7 @@ async fn read_once(
     let mut catalog = catalog?;
     let confirmation = repository.confirm_history(cluster, &mut catalog).await;
     let facts = ClusterFacts {
+        access: history::access_without_keys(repository, &listing),
         listing,
         catalog,
         drills,
@@ -118,8 +122,8 @@ async fn read_once(
     if let Err(error) = confirmation {
         sample.record_unreadable_history(&error);
     }
-    let concurrent_timelines = history::find_concurrent_timelines(repository, &facts, now).await;
-    let contradiction = lines::find_contradiction(repository, &facts, now).await;
+    let concurrent_timelines = history::find_concurrent_timelines(&facts, now).await;
+    let contradiction = lines::find_contradiction(&facts, now).await;
     Ok(ClusterFacts { sample, concurrent_timelines, contradiction, ..facts })
 }
 
@@ -233,6 +237,9 @@ impl Evidence {
                 revision: point.revision,
                 base: base.manifest.clone(),
                 has_history: point.source == PointSource::History,
+                unattended_end: find_latest(&stretches)
+                    .filter(|_| expected.has_missed_segment(point.time, now))
+                    .map(|stretch| RecentWrites::of(&facts.access, stretch.timeline)),
             }),
             reports: facts.reports.clone(),
             lines: several,
@@ -387,5 +394,8 @@ fn find_latest_point<'f>(
         };
         (point, stretch.last_base())
     });
-    backup.into_iter().chain(history).max_by_key(|(point, _)| point.time)
+    backup
+        .into_iter()
+        .chain(history)
+        .max_by_key(|(point, _)| (!backups::is_future(point.time, now), point.time))
 }

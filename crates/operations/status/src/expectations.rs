@@ -112,6 +112,15 @@ impl Expectations {
         limit.unwrap_or(STALE_AFTER_DEFAULT)
     }
 
+    /// Whether a running capture would have stored a segment after history that ends at `end`.
+    pub(crate) fn has_missed_segment(&self, end: Timestamp, now: Timestamp) -> bool {
+        const UPLOAD: Duration = Duration::from_secs(3);
+        match self.history {
+            ExpectedHistory::Enabled(age) => now.duration_since(end) > to_signed(age + UPLOAD),
+            ExpectedHistory::Disabled | ExpectedHistory::Unknown => true,
+        }
+    }
+
     /// How old the latest point of history may be.
     pub(crate) fn history_lag(&self) -> SignedDuration {
         let longest = SEGMENT_AGE_MAX + HISTORY_LAG_ALLOWED;

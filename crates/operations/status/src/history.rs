@@ -85,15 +85,13 @@ fn check_lost_segments(current: &TimelineHistory, listing: &Listing) -> Option<F
 
 /// Makes no request unless the names show an overlap. A segment that cannot be read shows nothing.
 pub(crate) async fn find_concurrent_timelines(
-    repository: &Repository,
     facts: &ClusterFacts,
     now: Timestamp,
 ) -> Option<[u32; 2]> {
     if facts.catalog.list_overlapping(&facts.listing, now).is_empty() {
         return None;
     }
-    let access = access_without_keys(repository, &facts.listing);
-    let found = access.find_concurrent_timelines(&facts.listing, now).boxed().await;
+    let found = facts.access.find_concurrent_timelines(&facts.listing, now).boxed().await;
     found.ok().flatten()
 }
 
@@ -157,8 +155,13 @@ fn check_end(
         let message = format!("history is damaged after {}", hole.after);
         return Some(Finding::problem(FindingKind::HistoryDamaged, message, new_base));
     }
-    if recorded.latest.is_some_and(|latest| is_recent(latest.time)) {
-        return None;
+    if let Some(latest) = recorded.latest.filter(|latest| is_recent(latest.time)) {
+        return backups::is_future(latest.time, now).then(|| {
+            let message = format!("history is dated {:.0}, so its age is unknown", latest.time);
+            let help =
+                advise!("check the clocks of this host and of the host that records history");
+            Finding::problem(FindingKind::HistoryBehind, message, help)
+        });
     }
     if !is_recent(current.last_live()) {
         let last = ago(current.last_live(), now);

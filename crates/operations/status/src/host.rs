@@ -252,9 +252,10 @@ impl Evidence {
 /// these private keys.
 pub fn digest_host_files(cluster: &ClusterSettings, identities: &[PathBuf]) -> u64 {
     let mut digest = DefaultHasher::new();
-    let paths =
-        list_host_paths(&cluster.include, cluster.discovers_files().then_some("/".as_ref()));
-    FileSelection::new(&paths).ok().hash(&mut digest);
+    if cluster.discovers_files() {
+        let paths = list_host_paths(&cluster.include, Some("/".as_ref()));
+        FileSelection::new(&paths).ok().hash(&mut digest);
+    }
     identities.iter().for_each(|file| fs::read(file).ok().hash(&mut digest));
     digest.finish()
 }

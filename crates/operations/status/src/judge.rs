@@ -24,7 +24,7 @@ pub fn judge(
     now: Timestamp,
 ) -> ClusterStatus {
     let mut attention = list_findings(evidence, &evidence.reports, expected, now);
-    let restorable_until = find_restorable_point(evidence, &attention);
+    let restorable_until = find_restorable_point(evidence, &attention, now);
     let checks = list_checks(evidence, restorable_until, &mut attention);
     let selection = Selection::default().with("cluster", [cluster.as_str()]);
     attention.iter_mut().for_each(|finding| finding.help = finding.help.selecting(&selection));
@@ -43,7 +43,8 @@ pub fn judge(
     let continued = restorable_until.filter(|_| !has_other_data);
     ClusterStatus {
         restorable_until,
-        lag: continued.map(|point| comparison::measure_lag(point, evidence.running.as_ref(), now)),
+        lag: continued
+            .and_then(|point| comparison::measure_lag(point, evidence.running.as_ref(), now)),
         compared: find_continuity(evidence, &attention),
         last_backup: evidence.last_backup,
         last_verification: evidence.last_verification,
@@ -119,7 +120,11 @@ fn find_continuity(evidence: &Evidence, attention: &[Finding]) -> Option<(Backup
     Some((stored.base.id, continuity))
 }
 
-fn find_restorable_point(evidence: &Evidence, attention: &[Finding]) -> Option<RestorablePoint> {
+fn find_restorable_point(
+    evidence: &Evidence,
+    attention: &[Finding],
+    now: Timestamp,
+) -> Option<RestorablePoint> {
     // After a fall or damage, `latest` restores earlier data than the capture records.
     let is_cut_off = attention.iter().any(|finding| {
         finding.severity == Severity::Problem
@@ -131,7 +136,11 @@ fn find_restorable_point(evidence: &Evidence, attention: &[Finding]) -> Option<R
         revision: latest.revision,
         source: PointSource::History,
     });
-    evidence.latest_point.into_iter().chain(captured).max_by_key(|point| point.time)
+    evidence
+        .latest_point
+        .into_iter()
+        .chain(captured)
+        .max_by_key(|point| (!backups::is_future(point.time, now), point.time))
 }
 
 /// Evaluates the checks. If only missing evidence is against the cluster, adds a finding that says

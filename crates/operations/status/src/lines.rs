@@ -1,12 +1,11 @@
 //! Findings about several lines of data.
 
-use crate::{ClusterFacts, Finding, FindingKind, Severity, history::access_without_keys};
+use crate::{ClusterFacts, Finding, FindingKind, Severity};
 use ::history::RestorePoint;
 use advice::advise;
 use futures::FutureExt;
 use jiff::Timestamp;
 use repository::{
-    Repository,
     history::BASE_SKEW_MAX,
     lineage::{LineKind, Losses, SeveralLines, SharedName},
 };
@@ -14,8 +13,7 @@ use repository::{
 /// Asks the code that selects a point, but only if history has continued below the revision of the
 /// last backup. A segment that cannot be read shows nothing.
 pub(crate) async fn find_contradiction(
-    repository: &Repository,
-    ClusterFacts { listing, catalog, .. }: &ClusterFacts,
+    ClusterFacts { listing, catalog, access, .. }: &ClusterFacts,
     now: Timestamp,
 ) -> Option<SeveralLines> {
     let last = &listing.backups.first()?.manifest;
@@ -24,7 +22,6 @@ pub(crate) async fn find_contradiction(
     if !has_continued || end.revisions.last >= last.etcd.revision {
         return None;
     }
-    let access = access_without_keys(repository, listing);
     let chosen = access.choose_point(&RestorePoint::Latest, now, &|_| {}).boxed().await.ok()?;
     chosen.several_lines.map(|several| *several)
 }

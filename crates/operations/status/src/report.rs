@@ -97,7 +97,7 @@ impl fmt::Display for Lag {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let span = SignedDuration::from_secs(self.seconds.try_into().unwrap_or(i64::MAX));
         match self.writes {
-            Some(0) => write!(f, "nothing would be lost now"),
+            Some(0) => write!(f, "no write to a key would be lost now"),
             Some(1) => write!(f, "at most {span:#} and 1 write would be lost now"),
             Some(writes) => write!(f, "at most {span:#} and {writes} writes would be lost now"),
             None => write!(f, "at most {span:#} of writes would be lost now"),

@@ -16,7 +16,8 @@ use repository::{
     BackupId, Manifest, Repository, RepositoryError,
     drills::DrillCause,
     history::{
-        BlockError, ListedSegment, RevisionRange, SegmentName, Stretch, TimelineId, find_latest,
+        BlockError, EMPTY_BLOCK_BYTES, ListedSegment, RevisionRange, SegmentName, Stretch,
+        TimelineId, find_latest,
     },
 };
 use stores::{REQUESTS_PARALLEL, StoreError};
@@ -197,8 +198,12 @@ async fn read_segments(
     }
     reader.read_from(needed.first(), needed.last).await?;
     reader.read_from(needed.last, needed.last).await?;
+    let is_needed = |segment: &&ListedSegment| segment.name.revisions.last > needed.after;
+    for truncated in segments.iter().filter(is_needed).filter(|segment| is_too_short(segment)) {
+        let last = truncated.name.revisions.last;
+        reader.read_from(last, last).await?;
+    }
     if opens_all {
-        let is_needed = |segment: &&ListedSegment| segment.name.revisions.last > needed.after;
         reader.open(segments.iter().filter(is_needed)).await?;
     }
     Ok(())
@@ -286,6 +291,12 @@ impl<'a> SegmentReader<'a> {
         }
         Ok(())
     }
+}
+
+/// Whether the listed size is less than that of a block's index, with eight bytes for each revision.
+fn is_too_short(ListedSegment { name, bytes }: &ListedSegment) -> bool {
+    let revisions = name.revisions.last.writes_since(name.revisions.after);
+    revisions > 0 && *bytes < EMPTY_BLOCK_BYTES.saturating_add(revisions.saturating_mul(8))
 }
 
 fn has(range: RevisionRange, revision: Revision) -> bool {

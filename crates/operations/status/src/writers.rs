@@ -69,6 +69,7 @@ pub(crate) fn add_reported(
             let is_found =
                 findings.iter().any(|it| it.kind == kind && it.severity == Severity::Problem);
             if applies && !is_found {
+                findings.retain(|warning| warning.kind != kind);
                 let age = ago(report.observed, now);
                 let message = match is_own {
                     true => message.clone(),
@@ -116,8 +117,11 @@ impl Evidence {
         let own = self.reports.iter().position(|stored| stored.writer == report.writer);
         let own = own.map_or(&[][..], |at| &self.reports[at..=at]);
         for Finding { kind, severity, message, .. } in list_findings(self, own, expected, now) {
+            // A suspended schedule has no limit for history, from which a reader could find this.
+            let is_suspended =
+                kind == FindingKind::HistoryBehind && report.segment_age_seconds.is_none();
             if severity == Severity::Problem
-                && (kind.is_about_running_cluster() || kind.needs_settings())
+                && (kind.is_about_running_cluster() || kind.needs_settings() || is_suspended)
             {
                 report.problems.insert(kind.name().to_owned(), message);
             }

@@ -176,9 +176,12 @@ impl LiveJobs {
     }
 
     async fn digest_files(&self, cluster: &ClusterName) -> Option<u64> {
-        let cluster = self.clusters.get(cluster).filter(|it| it.discovers_files())?.clone();
+        let cluster = self.clusters.get(cluster)?.clone();
         let places = cluster.repositories.iter().filter_map(|name| self.places.get(name));
         let keys: Vec<_> = places.flat_map(|place| place.section.identities.clone()).collect();
+        if !cluster.discovers_files() && keys.is_empty() {
+            return None;
+        }
         spawn_blocking(move || status::digest_host_files(&cluster, &keys)).await.ok()
     }
 

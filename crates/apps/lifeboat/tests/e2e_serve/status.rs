@@ -63,7 +63,7 @@ fn compare(settings: &Settings) -> (String, serde_json::Value) {
     let report = lifeboat().run(["status", "--json", "--config", text(&settings.file())]).json();
     let status = &report["clusters"][0];
     let first = &status["attention"][0];
-    assert_eq!(status["protected"], first.is_null(), "{status}");
+    assert_eq!(status["protected"], first["severity"] != "problem", "{status}");
     let finding = [&first["kind"], &first["message"]].map(|it| it.as_str().unwrap_or_default());
     (finding.join(" ").trim().to_owned(), status["lag"]["writes"].clone())
 }
@@ -133,4 +133,38 @@ fn daemon_backs_up_a_cluster_that_was_restored_while_it_ran() {
     daemon.wait_for_metric("lifeboat_backups_total{cluster=\"c\",repository=\"disk\"} 2");
     assert_eq!(compare(&settings), (String::new(), json!(0)));
     daemon.wait_for_metric("lifeboat_protected{cluster=\"c\",repository=\"disk\"} 1");
+}
+
+#[test]
+fn revert_that_ends_on_the_same_key_is_found_by_status_and_by_the_next_capture() {
+    let mut cluster = Cluster::builder(Etcd::V3_5).security(Security::Plain).members(1).start();
+    cluster.put("key", "value");
+    let settings = configure(&cluster);
+    let yaml = std::fs::read_to_string(settings.file()).unwrap();
+    settings.write(
+        &yaml.replace("repositories: [disk]", "repositories: [disk], history: {segment-age: 1s}"),
+    );
+    let mut daemon = Daemon::start(&settings);
+    daemon.wait_for_metric("lifeboat_backups_total{cluster=\"c\",repository=\"disk\"} 1");
+    let (data, old) = (cluster.members()[0].data_dir().to_owned(), settings.path("old"));
+    cluster.stop(0);
+    testbed::Run::of(std::process::Command::new("cp").arg("-a").args([&data, &old])).ok();
+    cluster.start(0);
+    ["order", "heartbeat"].iter().for_each(|key| cluster.put(key, "1"));
+    daemon.wait_for_metric("lifeboat_history_revision{cluster=\"c\",repository=\"disk\"} 4");
+    daemon.stop();
+
+    cluster.stop(0);
+    std::fs::remove_dir_all(&data).unwrap();
+    std::fs::rename(old, data).unwrap();
+    cluster.start(0);
+    ["other", "heartbeat"].iter().for_each(|key| cluster.put(key, "1"));
+    let changed = || Some(compare(&settings).0).filter(|finding| !finding.is_empty());
+    let finding = until("the revert", changed, String::new);
+    assert!(finding.ends_with("its revision 3 differs from the recorded one"), "{finding}");
+
+    let daemon = Daemon::start(&settings);
+    daemon.wait_for_log("started timeline 2: the cluster's revision 3 differs");
+    let has_fallen = || compare(&settings).0.starts_with("revision_fell").then_some(());
+    until("the loss", has_fallen, || daemon.said());
 }

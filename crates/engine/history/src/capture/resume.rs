@@ -4,7 +4,7 @@ use super::{
     Capture, CaptureEvent,
     recording::{Divergence, Recording, RecordingEnd},
 };
-use crate::{HistoryAccess, HistoryError};
+use crate::{HistoryAccess, HistoryError, RecentWrites, WritesMatch};
 use advice::{Explain, FailureKind};
 use etcd_live::{Candidate, Connection, Header, LiveError};
 use etcd_schema::ClusterId;
@@ -180,7 +180,10 @@ impl Capture<'_> {
                     }
                     (Some(timeline), _) => {
                         let base = timeline.bases(&listing).pop().map(|base| &base.manifest);
-                        match live.find_divergence(timeline, base, &catalog, &listing).await {
+                        match live
+                            .find_divergence(&access, timeline, base, &catalog, &listing)
+                            .await
+                        {
                             Some(reason) => reason,
                             None => {
                                 return self
@@ -216,7 +219,7 @@ impl Capture<'_> {
         }
         let listing = repository.backups(cluster).await?;
         let base = timeline.bases(&listing).pop().map(|base| &base.manifest);
-        if live.find_divergence(timeline, base, &catalog, &listing).await.is_some() {
+        if live.find_divergence(access, timeline, base, &catalog, &listing).await.is_some() {
             return Ok(None);
         }
         self.continue_timeline(access, timeline, base, spooled, live).await.map(Some)
@@ -338,9 +341,10 @@ impl LiveState {
             && self.connection.find_compact_revision(before).await.is_ok_and(|to| to == before)
     }
 
-    /// Explains why the cluster cannot continue the timeline that has its id, if backups show that.
+    /// Explains why the cluster cannot continue the timeline that has its id, if backups or the last changes show that.
     async fn find_divergence(
         &self,
+        access: &HistoryAccess,
         timeline: &TimelineHistory,
         base: Option<&Manifest>,
         catalog: &HistoryCatalog,
@@ -358,6 +362,13 @@ impl LiveState {
             return (base.is_none() && is_left)
                 .then(|| format!("the cluster has the id {id} of a pruned timeline").into());
         };
+        let recent = RecentWrites::of(access, timeline);
+        if let WritesMatch::Differs(revision) =
+            recent.compare(&self.connection, self.header.revision).await
+        {
+            let reason = format!("the cluster's revision {revision} differs from the recorded one");
+            return Some(Divergence::rolled_back(reason));
+        }
         // After a compaction the watch cannot show that the cluster went back and caught up again.
         let cluster_id = Some(timeline.start.cluster_id.as_str());
         let recorded =

@@ -337,7 +337,7 @@ fn cut_at_gap<T>(revisions: &mut Vec<(Revision, T)>, delivered: &mut Revision) -
     None
 }
 
-pub(super) fn add_ttls(changes: Vec<WatchedChange>, ttls: &HashMap<i64, i64>) -> RevisionChanges {
+pub(crate) fn add_ttls(changes: Vec<WatchedChange>, ttls: &HashMap<i64, i64>) -> RevisionChanges {
     let changes = changes.into_iter().map(|change| Change {
         record: change.record.into(),
         is_delete: change.is_delete,

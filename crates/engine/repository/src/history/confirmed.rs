@@ -34,7 +34,11 @@ impl Stretch<'_> {
             // After a merge, the segment that was read can end later than the listed ones.
             Some(confirmed) if confirmed.revision >= self.revisions.last => {
                 let backed_up = self.base_for(self.revisions.last).manifest.started;
-                confirmed.time.max(backed_up).min(self.until())
+                // A backup from a clock that was ahead shows nothing about the present.
+                let backed_up = Some(backed_up).filter(|started| *started <= Timestamp::now());
+                backed_up
+                    .map_or(confirmed.time, |started| started.max(confirmed.time))
+                    .min(self.until())
             }
             _ => self.until(),
         }

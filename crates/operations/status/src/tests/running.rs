@@ -109,3 +109,29 @@ async fn writer_that_cannot_reach_etcd_does_not_wait_until_its_backup_is_stale()
     stored.backup(20, 1);
     assert_eq!(stored.report(&as_writer("a", PLAIN), down(3)).await, OK, "another writer works");
 }
+
+#[tokio::test]
+async fn time_in_the_future_is_no_evidence_of_recent_data() {
+    let stored = Stored::new().await;
+    stored.backup(10, -10);
+    let status = stored.status(PLAIN).await;
+    assert_eq!((names(&status), status.lag), (vec!["backup_stale".to_owned()], None));
+
+    let stored = Stored::new().await;
+    stored.segment(stored.timeline(1, HOUR), [10, 20], [HOUR, -10]);
+    stored.backup(10, HOUR);
+    assert_eq!(stored.findings(HISTORY).await, ["history_behind"]);
+}
+
+#[tokio::test]
+async fn suspended_history_is_a_problem_for_readers_too() {
+    let stored = Stored::new().await;
+    stored.segment(stored.timeline(1, HOUR), [10, 20], [HOUR, 0]);
+    stored.backup(10, HOUR);
+    let suspended = as_writer("a", PLAIN);
+    let mut evidence = stored.evidence(&suspended).await;
+    evidence.capture.is_current = Some(false);
+    let report = evidence.take_report(&suspended, before(0)).unwrap();
+    stored.repository.store_report(&"prod".parse().unwrap(), &report).await.unwrap();
+    assert_eq!(stored.findings_on_laptop(10).await, ["history_behind"]);
+}

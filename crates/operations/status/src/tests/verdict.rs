@@ -54,6 +54,13 @@ async fn damage_at_either_end_of_history_is_a_problem_until_there_is_a_new_base(
 }
 
 #[tokio::test]
+async fn empty_segment_in_the_middle_of_history_is_a_problem() {
+    let (stored, paths) = store_history().await;
+    fs::write(&paths[1], "").unwrap();
+    assert_eq!(stored.findings(HISTORY).await, ["history_damaged"]);
+}
+
+#[tokio::test]
 async fn failed_read_of_the_backup_or_of_any_segment_in_a_directory_is_a_problem() {
     let (mut stored, _) = store_history().await;
     let (store, faults) = faulty(stored.repository.store().clone());
