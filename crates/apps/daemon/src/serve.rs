@@ -302,8 +302,7 @@ impl Daemon {
         for cluster in &self.settings.clusters {
             for name in &cluster.repositories {
                 let Some(repository) = self.settings.repository(name) else { continue };
-                let mut expected = Expectations::configured(cluster, repository);
-                expected.writer.clone_from(&expected.host);
+                let expected = Expectations::of_daemon(cluster, repository);
                 let retention = self.settings.retention(cluster, name);
                 let settings = PlaceSettings {
                     verify_interval: expected.verify.as_ref().and_then(|it| it.period(now)),

@@ -235,8 +235,9 @@ pub(crate) fn check_keys(
         let next = listing.find_first_after(loss);
         let is_reported = losses.list_open().any(|it| !it.is_certain() && it.after.backup == next);
         // The user has chosen to restore a point with fewer keys.
-        let is_chosen =
-            listing.get(loss.after.backup).is_some_and(|it| it.manifest.is_first_after_restore());
+        let is_chosen = listing
+            .get(loss.after.backup)
+            .is_some_and(|after| after.manifest.is_first_after_restore());
         (!is_reported && !is_chosen)
             .then(|| Finding::warning(FindingKind::KeyLoss, loss.to_string(), loss.advice()))
     };

@@ -21,10 +21,10 @@ pub(crate) struct StoredData {
     pub(crate) revision: Revision,
     /// The backup that it starts from.
     pub(crate) base: Manifest,
-    /// Whether history follows it. A capture compares the contents itself.
+    /// Whether history follows it.
     pub(crate) has_history: bool,
-    /// The end of that history, if its capture seems to have stopped.
-    pub(crate) unattended_end: Option<RecentWrites>,
+    /// The end of that history, unless this process records it.
+    pub(crate) recent_writes: Option<RecentWrites>,
 }
 
 /// Why a writer's attempts to back up have failed.
@@ -67,7 +67,8 @@ impl Evidence {
             return false;
         }
         let compared = self.stored.as_ref().zip(probe.position());
-        let differs = compared.is_some_and(|(stored, it)| stored.compare_position(it).is_some());
+        let differs =
+            compared.is_some_and(|(stored, running)| stored.compare_position(running).is_some());
         let may_have_changed = probe.may_have_changed_since(earlier)
             || (differs && !self.has(FindingKind::ClusterChanged));
         earlier.inspect(|earlier| probe.follow(earlier));
@@ -114,7 +115,7 @@ impl StoredData {
     }
 
     async fn compare_end(&self, member: &Member, running: &Position) -> Option<String> {
-        match self.unattended_end.as_ref()?.compare(&member.connection, running.revision).await {
+        match self.recent_writes.as_ref()?.compare(&member.connection, running.revision).await {
             WritesMatch::Differs(revision) => {
                 Some(format!("its revision {revision} differs from the recorded one"))
             }
@@ -218,7 +219,9 @@ pub(crate) fn measure_lag(
     }
     let mut lag_start = point.time;
     let mut writes = None;
-    if let Some((running, position)) = running.and_then(|it| Some((it, it.position()?))) {
+    if let Some(running) = running
+        && let Some(position) = running.position()
+    {
         // A capture can have stored more since the probe.
         let unstored = position.revision.max(point.revision).writes_since(point.revision);
         if unstored == 0 {

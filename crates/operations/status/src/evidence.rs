@@ -237,8 +237,8 @@ impl Evidence {
                 revision: point.revision,
                 base: base.manifest.clone(),
                 has_history: point.source == PointSource::History,
-                unattended_end: find_latest(&stretches)
-                    .filter(|_| expected.has_missed_segment(point.time, now))
+                recent_writes: find_latest(&stretches)
+                    .filter(|_| !expected.records_history())
                     .map(|stretch| RecentWrites::of(&facts.access, stretch.timeline)),
             }),
             reports: facts.reports.clone(),

@@ -92,6 +92,11 @@ impl Expectations {
         }
     }
 
+    /// The same for the daemon, which reports under its host's name.
+    pub fn of_daemon(cluster: &ClusterSettings, repository: &RepositorySettings) -> Self {
+        Self { writer: Some(this_host()), ..Self::configured(cluster, repository) }
+    }
+
     /// The host whose restore of `latest` is judged. That needs no config file.
     pub(crate) fn restoring_host(&self) -> String {
         self.host.clone().unwrap_or_else(this_host)
@@ -112,13 +117,9 @@ impl Expectations {
         limit.unwrap_or(STALE_AFTER_DEFAULT)
     }
 
-    /// Whether a running capture would have stored a segment after history that ends at `end`.
-    pub(crate) fn has_missed_segment(&self, end: Timestamp, now: Timestamp) -> bool {
-        const UPLOAD: Duration = Duration::from_secs(3);
-        match self.history {
-            ExpectedHistory::Enabled(age) => now.duration_since(end) > to_signed(age + UPLOAD),
-            ExpectedHistory::Disabled | ExpectedHistory::Unknown => true,
-        }
+    /// Whether this process runs a capture, which compares each change with the stored ones.
+    pub(crate) fn records_history(&self) -> bool {
+        self.writer.is_some() && matches!(self.history, ExpectedHistory::Enabled(_))
     }
 
     /// How old the latest point of history may be.

@@ -116,7 +116,7 @@ impl StatusSource {
     }
 
     fn find_settings(&self, cluster: &ClusterName) -> Option<&ClusterSettings> {
-        self.configured.iter().find(|it| it.name == *cluster)
+        self.configured.iter().find(|settings| settings.name == *cluster)
     }
 
     /// `stale_after` overrides the age at which a backup is stale.
@@ -169,7 +169,8 @@ impl StatusSource {
 }
 
 fn connect(cluster: &ClusterSettings) -> Result<(Connector, Vec<Endpoint>), String> {
-    let (options, endpoints) = settings::connect_options(cluster).map_err(|it| one_line(&it))?;
+    let (options, endpoints) =
+        settings::connect_options(cluster).map_err(|error| one_line(&error))?;
     Ok((Connector::new(options).map_err(|error| one_line(&error))?, endpoints))
 }
 

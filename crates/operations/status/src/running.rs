@@ -68,7 +68,8 @@ impl RunningCluster {
         endpoints: &[Endpoint],
     ) -> (Self, Option<Member>) {
         let observed = Timestamp::now();
-        let asked: Vec<_> = endpoints.iter().map(|it| Member::ask(connector, it)).collect();
+        let asked: Vec<_> =
+            endpoints.iter().map(|endpoint| Member::ask(connector, endpoint)).collect();
         let (mut members, mut errors) = (Vec::new(), Vec::new());
         for answer in join_all(asked).await {
             match answer {
@@ -172,7 +173,8 @@ impl Member {
 
 /// `--force-new-cluster` keeps the cluster ID, so the member lists are compared too.
 fn find_split(members: &[Member]) -> Option<String> {
-    let mut pairs = members.iter().flat_map(|first| members.iter().map(move |it| (first, it)));
+    let mut pairs =
+        members.iter().flat_map(|first| members.iter().map(move |second| (first, second)));
     let (first, second) = pairs.find(|(first, second)| {
         first.status.header.cluster_id != second.status.header.cluster_id || first.excludes(second)
     })?;

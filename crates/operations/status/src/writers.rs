@@ -67,7 +67,7 @@ pub(crate) fn add_reported(
                 _ => kind.is_about_running_cluster() || expected.schedule.is_none(),
             };
             let is_found =
-                findings.iter().any(|it| it.kind == kind && it.severity == Severity::Problem);
+                findings.iter().any(|own| own.kind == kind && own.severity == Severity::Problem);
             if applies && !is_found {
                 findings.retain(|warning| warning.kind != kind);
                 let age = ago(report.observed, now);
@@ -95,7 +95,8 @@ fn report_problem(kind: FindingKind, message: String) -> Finding {
 impl Evidence {
     /// Whether a report is due that has not been tried. One that has failed waits for the next listing.
     pub fn has_new_report(&self, expected: &Expectations, now: Timestamp) -> bool {
-        let is_new = |due| self.attempted_report.as_ref().is_none_or(|it| !it.is_equivalent(&due));
+        let is_new =
+            |due| self.attempted_report.as_ref().is_none_or(|tried| !tried.is_equivalent(&due));
         self.find_due_report(expected, now).is_some_and(is_new)
     }
 

@@ -39,7 +39,9 @@ impl StatusBoard {
     /// Brings all verdicts up to the time of a request for them. Events follow from `judge`.
     pub(crate) fn renew_verdicts(&self, now: Timestamp) {
         for (place, state) in self.places().iter_mut() {
-            if let Some(cluster) = state.verdict.as_ref().and_then(|it| it.cluster.clone()) {
+            if let Some(cluster) =
+                state.verdict.as_ref().and_then(|verdict| verdict.cluster.clone())
+            {
                 state.renew_verdict(&cluster, &place.repository, now);
             }
         }

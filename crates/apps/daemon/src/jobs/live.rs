@@ -148,10 +148,11 @@ impl LiveJobs {
         let (settings, now) = (self.cluster(cluster)?.clone(), self.clock.now());
         let facts = reader.read(&repository, cluster, now).await.map_err(|e| Failure::from(&e))?;
         let drills = drill::read_results(&facts.drills, &repository, cluster).await;
-        let oldest_backup = facts.listing.backups.iter().map(|it| it.manifest.started).min();
+        let oldest_backup =
+            facts.listing.backups.iter().map(|backup| backup.manifest.started).min();
         let place = place.clone();
         let evidence = spawn_blocking(move || {
-            let expected = Expectations::configured(&settings, &place.section);
+            let expected = Expectations::of_daemon(&settings, &place.section);
             Evidence::on_this_host(
                 &facts,
                 &settings,

@@ -100,8 +100,9 @@ impl ClusterRunner {
             self.sleep(WAKE).await;
             let probe = self.unless_stopped(jobs.probe(cluster)).await.flatten();
             for repository in self.plan.repositories.iter().filter(|_| !self.is_stopped()) {
-                let may_have_changed =
-                    probe.clone().is_some_and(|it| board.record_probe(cluster, repository, it));
+                let may_have_changed = probe
+                    .clone()
+                    .is_some_and(|probe| board.record_probe(cluster, repository, probe));
                 self.renew_verdict(repository);
                 if may_have_changed || board.has_new_report(cluster, repository, clock.now()) {
                     board.request_survey(cluster, repository);

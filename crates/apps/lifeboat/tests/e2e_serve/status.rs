@@ -159,8 +159,7 @@ fn revert_that_ends_on_the_same_key_is_found_by_status_and_by_the_next_capture()
     std::fs::rename(old, data).unwrap();
     cluster.start(0);
     ["other", "heartbeat"].iter().for_each(|key| cluster.put(key, "1"));
-    let changed = || Some(compare(&settings).0).filter(|finding| !finding.is_empty());
-    let finding = until("the revert", changed, String::new);
+    let (finding, _) = compare(&settings);
     assert!(finding.ends_with("its revision 3 differs from the recorded one"), "{finding}");
 
     let daemon = Daemon::start(&settings);

@@ -70,7 +70,10 @@ impl ScheduleActions<'_> {
         let Some(report) = last.evidence.take_report(expected, now) else { return };
         let storing = async {
             let (repository, cluster) = open_repository(self.context, self.schedule).await?;
-            repository.store_report(&cluster, &report).await.map_err(|it| Failure::caused_by(&it))
+            repository
+                .store_report(&cluster, &report)
+                .await
+                .map_err(|error| Failure::caused_by(&error))
         };
         match storing.await {
             Ok(()) => last.evidence.record_report(report),
