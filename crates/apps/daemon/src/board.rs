@@ -520,8 +520,14 @@ impl StatusBoard {
             let has_other_base = summary.is_some()
                 && !is_expected
                 && base(&state.history).is_some_and(|old| Some(old) != base(&summary));
+            // A backup that is no base, such as another cluster's, can make `latest` ambiguous.
+            let listed = summary.as_ref().and_then(|summary| summary.last_backup);
+            let has_unknown_backup = listed != state.evidence.last_backup.map(|last| last.name)
+                && state.history.as_ref().is_some_and(|old| old.last_backup != listed)
+                && listed.is_some();
             let shapes = shape(&summary).zip(shape(&state.history));
             if has_other_base
+                || has_unknown_backup
                 || bases(&summary) > bases(&state.history)
                 || shapes.is_some_and(|(new, old)| new != old)
                 || fails(&summary) != fails(&state.history)

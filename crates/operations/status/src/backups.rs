@@ -8,6 +8,7 @@ use repository::{
     history::Stretch,
     lineage::{Loss, Losses, SharedName},
     listing::{FallenRevision, ListedBackup, Listing, NAME_DELAY_MAX, UnfitReason},
+    manifest::SourceDoubt,
     retention::{Policy, RetentionCandidate, Soundness, decide_all},
 };
 use settings::HISTORY_LAG_ALLOWED;
@@ -59,6 +60,41 @@ pub(crate) fn check_age(
             advise!("check the log of `lifeboat serve` or the backup job; run `lifeboat backup`"),
         )
     })
+}
+
+/// A member without a leader may be cut off, so its backup shows nothing about later writes.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct BackupDoubt {
+    /// When the last backup without such a doubt started.
+    pub(crate) complete_until: Option<Timestamp>,
+}
+
+impl BackupDoubt {
+    pub(crate) fn find(listing: &Listing, last: &ListedBackup, now: Timestamp) -> Option<Self> {
+        let may_lack_writes = |backup: &ListedBackup| {
+            matches!(backup.manifest.etcd.doubt, Some(SourceDoubt::NoLeader | SourceDoubt::Behind))
+        };
+        let usable = listing.backups.iter().filter(|backup| backup.unfit_reason().is_none());
+        let complete = usable.filter(|backup| !may_lack_writes(backup));
+        let times = complete.map(|backup| backup.manifest.started);
+        let complete_until = times.filter(|time| !is_future(*time, now)).max();
+        may_lack_writes(last).then_some(Self { complete_until })
+    }
+
+    pub(crate) fn check_age(self, expected: &Expectations, now: Timestamp) -> Option<Finding> {
+        let other = match self.complete_until {
+            Some(time) => {
+                expected.find_exceeded_age(time, now)?;
+                format!("the last complete one was taken {}", ago(time, now))
+            }
+            None => "there is no other".to_owned(),
+        };
+        let message = format!(
+            "the last backup may lack writes, because its member had no leader or was behind; {other}"
+        );
+        let help = advise!("find the cause with `lifeboat doctor`, and then run `lifeboat backup`");
+        Some(Finding::problem(FindingKind::BackupStale, message, help))
+    }
 }
 
 pub(crate) fn check_name(

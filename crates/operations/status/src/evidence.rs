@@ -186,6 +186,8 @@ pub struct Evidence {
     /// Since when the repository is known to have had the cluster.
     pub(crate) since: Option<Timestamp>,
     pub(crate) latest_point: Option<RestorablePoint>,
+    /// Set if the last backup may lack writes, and no history follows it.
+    pub(crate) doubt: Option<backups::BackupDoubt>,
     /// Whether no backup is due, because there is no schedule and nothing was written.
     pub(crate) is_idle: bool,
     /// Why history could not be restored up to the time of the listing.
@@ -247,6 +249,9 @@ impl Evidence {
             ..Self::default()
         };
         let Some(last) = last else { return evidence };
+        if latest.is_some_and(|(point, _)| point.source == PointSource::Backup) {
+            evidence.doubt = backups::BackupDoubt::find(listing, last, now);
+        }
         evidence.last_decryption = keys::find_last_decryption(facts, &last.manifest);
         evidence.observe_sample(sample, now);
         evidence.observe_key(listing, last, expected, now);

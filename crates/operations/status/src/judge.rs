@@ -40,7 +40,12 @@ pub fn judge(
         matches!(finding.kind, FindingKind::ClusterChanged | FindingKind::ClusterSplit)
             || has_several_pasts(finding)
     });
-    let continued = restorable_until.filter(|_| !has_other_data);
+    let continued = restorable_until.filter(|_| !has_other_data).and_then(|point| {
+        match evidence.doubt.filter(|_| point.source == PointSource::Backup) {
+            Some(doubt) => Some(RestorablePoint { time: doubt.complete_until?, ..point }),
+            None => Some(point),
+        }
+    });
     ClusterStatus {
         restorable_until,
         lag: continued
@@ -74,7 +79,8 @@ pub(crate) fn list_findings(
     if let Some(last) = evidence.last_backup {
         let since = evidence.since.unwrap_or(last.finished);
         if !evidence.is_idle {
-            attention.extend(backups::check_age(last.finished, expected, now));
+            let stale = backups::check_age(last.finished, expected, now);
+            attention.extend(stale.or_else(|| evidence.doubt?.check_age(expected, now)));
         }
         attention.extend(history::check_capture(evidence));
         if let Some(schedule) = &expected.verify {
@@ -95,7 +101,7 @@ pub(crate) fn list_findings(
         attention.push(Finding::warning(FindingKind::PruneFailing, message, help));
     }
     attention.extend(comparison::check_running(evidence, expected, now));
-    writers::add_reported(&mut attention, reports, expected, now);
+    writers::add_reported(&mut attention, reports, evidence.running.as_ref(), expected, now);
     // That finding says more about the same change, and a further backup would not end it.
     if attention.iter().any(has_several_pasts) {
         attention.retain(|finding| finding.kind != FindingKind::ClusterChanged);

@@ -1,9 +1,10 @@
 //! Shares each writer's knowledge through the repository, so that all front ends give one verdict.
 
 use crate::{
-    Evidence, Expectations, ExpectedHistory, Finding, FindingKind, Severity,
+    Evidence, Expectations, ExpectedHistory, Finding, FindingKind, RunningCluster, Severity,
     comparison::{advise_blocked, advise_change, advise_split},
     judge::list_findings,
+    running::ClusterState,
 };
 use advice::advise;
 use jiff::Timestamp;
@@ -51,9 +52,12 @@ impl Expectations {
 pub(crate) fn add_reported(
     findings: &mut Vec<Finding>,
     reports: &[WriterReport],
+    running: Option<&RunningCluster>,
     expected: &Expectations,
     now: Timestamp,
 ) {
+    let is_unreachable =
+        running.is_some_and(|running| matches!(running.state, ClusterState::Unreachable(_)));
     for report in reports {
         let is_own = expected.writer.as_ref() == Some(&report.writer);
         for (name, message) in &report.problems {
@@ -63,6 +67,8 @@ pub(crate) fn add_reported(
             let applies = match kind {
                 // It can become invisible as the cluster is written to, so only a backup ends it.
                 FindingKind::ClusterChanged => true,
+                // A writer that has restarted does not know how long its outage has lasted.
+                FindingKind::BackupBlocked if is_own => is_unreachable,
                 _ if is_own => false,
                 _ => kind.is_about_running_cluster() || expected.schedule.is_none(),
             };

@@ -33,12 +33,13 @@ impl Stretch<'_> {
         match self.timeline.confirmed {
             // After a merge, the segment that was read can end later than the listed ones.
             Some(confirmed) if confirmed.revision >= self.revisions.last => {
-                let backed_up = self.base_for(self.revisions.last).manifest.started;
-                // A backup from a clock that was ahead shows nothing about the present.
-                let backed_up = Some(backed_up).filter(|started| *started <= Timestamp::now());
-                backed_up
-                    .map_or(confirmed.time, |started| started.max(confirmed.time))
-                    .min(self.until())
+                let base = &self.base_for(self.revisions.last).manifest;
+                // A member that was cut off, or a clock that was ahead, shows nothing about that time.
+                let time = match base.etcd.doubt.is_none() && base.started <= Timestamp::now() {
+                    true => confirmed.time.max(base.started),
+                    false => confirmed.time,
+                };
+                time.min(self.until())
             }
             _ => self.until(),
         }

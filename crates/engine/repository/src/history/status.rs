@@ -26,6 +26,9 @@ pub struct HistoryStatus {
     pub segments: usize,
     /// Their size.
     pub stored_bytes: u64,
+    /// The backup that finished last, whether or not it is a base.
+    #[serde(skip)]
+    pub last_backup: Option<BackupId>,
 }
 
 /// A revision, and a time at which the cluster had it.
@@ -95,6 +98,7 @@ impl HistoryStatus {
                 (stretch.from.revision..=stretch.until.revision).contains(&mark.revision)
             })
         };
+        let last_backup = listing.backups.iter().max_by_key(|backup| backup.manifest.finished);
         Self {
             lost_marks: marks
                 .clone()
@@ -104,6 +108,7 @@ impl HistoryStatus {
             cluster: listing.cluster.clone(),
             earliest: stretches().map(|stretch| stretch.from).min_by_key(|point| point.time),
             latest: stretches().next_back().map(|stretch| stretch.until),
+            last_backup: last_backup.map(|backup| backup.id()),
             timelines,
             marks: marks.map(|(name, mark)| (name.to_string(), mark.clone())).collect(),
             segments: segments().count(),

@@ -40,6 +40,9 @@ pub struct CaptureSummary {
     /// The latest usable base at the last listing, whoever created it.
     #[serde(skip)]
     pub latest_base: Option<BackupId>,
+    /// The last backup at that listing, which may be another cluster's.
+    #[serde(skip)]
+    pub last_backup: Option<BackupId>,
     /// How long changes are meant to wait at most.
     #[serde(skip)]
     pub segment_age: Duration,
@@ -248,6 +251,7 @@ impl CaptureState {
             latest_base: self.listed.as_ref().and_then(|listed| {
                 listed.timelines.last()?.stretches.last()?.bases.last().copied()
             }),
+            last_backup: self.listed.as_ref().and_then(|listed| listed.last_backup),
             segment_age: self.segment_age,
             since: self.since,
             start_failure: self.start_failure.clone(),
@@ -343,6 +347,7 @@ mod tests {
             lost_marks: Vec::new(),
             segments: 1,
             stored_bytes: 1,
+            last_backup: None,
         }));
         state
     }

@@ -105,6 +105,8 @@ async fn writer_that_cannot_reach_etcd_does_not_wait_until_its_backup_is_stale()
     assert_eq!(stored.report(&expect(PLAIN), down(3)).await, OK, "a reader without access");
     assert_eq!(stored.report(&as_writer("a", PLAIN), down(3)).await, ["backup_blocked"]);
     assert_eq!(stored.findings_on_laptop(0).await, ["backup_blocked"]);
+    let restarted = stored.report(&as_writer("a", PLAIN), down(0)).await;
+    assert_eq!(restarted, ["backup_blocked"]);
 
     stored.backup(20, 1);
     assert_eq!(stored.report(&as_writer("a", PLAIN), down(3)).await, OK, "another writer works");
@@ -134,4 +136,26 @@ async fn suspended_history_is_a_problem_for_readers_too() {
     let report = evidence.take_report(&suspended, before(0)).unwrap();
     stored.repository.store_report(&"prod".parse().unwrap(), &report).await.unwrap();
     assert_eq!(stored.findings_on_laptop(10).await, ["history_behind"]);
+}
+
+#[tokio::test]
+async fn backup_of_a_member_without_a_leader_is_no_evidence_of_recent_data() {
+    for (complete, findings, lag) in [
+        (None, &["backup_stale"][..], None),
+        (Some(HOUR), &[], Some(3600)),
+        (Some(3 * HOUR), &["backup_stale"], Some(3 * 3600)),
+    ] {
+        let stored = Stored::new().await;
+        if let Some(age) = complete {
+            stored.backup(10, age);
+        }
+        let path = format!("snapshots/{}/manifest.json", stored.backup(20, 1));
+        let manifest = std::fs::read(stored.root.path().join("prod").join(&path)).unwrap();
+        let mut manifest: serde_json::Value = serde_json::from_slice(&manifest).unwrap();
+        manifest["etcd"]["doubt"] = json!("no-leader");
+        stored.write(&path, &manifest.to_string());
+        let status = stored.status(PLAIN).await;
+        assert_eq!(names(&status), findings, "{complete:?}");
+        assert_eq!(status.lag.map(|lag| lag.seconds), lag, "{complete:?}");
+    }
 }
