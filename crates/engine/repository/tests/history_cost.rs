@@ -194,7 +194,8 @@ async fn a_summary_costs_the_same_at_any_age_and_follows_every_change() {
     for segments in [0..2000, 2000..7000] {
         bucket.store(segments).await;
         bucket.survey(1).await;
-        assert!(bucket.survey(4).await <= 12);
+        // Each survey takes three listings, and reads the last segment for its confirmed time.
+        assert!(bucket.survey(4).await <= 4 * (3 + 1));
     }
     bucket.back_up(3500).await;
     bucket.back_up(6500).await;
