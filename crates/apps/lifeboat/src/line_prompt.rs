@@ -1,4 +1,4 @@
-//! Asks on a terminal which line of data `latest` means.
+//! Asks on a terminal which timeline `latest` means.
 
 use crate::{
     confirm::read_typed_line,
@@ -63,13 +63,13 @@ fn ask(several: &SeveralLines) -> Result<String, Failure> {
     let interrupt = Interrupt::watch()?;
     let count = several.lines.len();
     crate::stderr::clear_live_table();
-    stderr_text!("{}\nNumber of the line to use (1-{count}): ", several.format_question(true));
+    stderr_text!("{}\nNumber of the timeline to use (1-{count}): ", several.format_question(true));
     let number = read_typed_line(Some(&interrupt))?.trim().parse::<usize>().ok();
     let line = number.and_then(|number| several.lines.get(number.checked_sub(1)?));
     line.map(|line| line.name_point()).ok_or_else(|| {
         let help =
             format!("run it again, and answer with a number from 1 to {count}, or pass --at");
-        Failure::new(Exit::Refused, "no line was chosen; nothing was changed", help)
+        Failure::new(Exit::Refused, "no timeline was chosen; nothing was changed", help)
     })
 }
 

@@ -20,7 +20,7 @@ use repository::manifest::Member;
 use restore::{Destination, RevisionFloor, Room, TargetVersion, format_members, raised};
 use source::{
     CheckedPoint, DEFAULT_NAME, Drift, LoadedPoint, MemberRequest, NewCluster, PinnedPoint,
-    RepositoryPoint, RequestedBump, RestoreRequest, Restored, find_old_data_floor,
+    RepositoryPoint, RequestedBump, RestoreIntent, RestoreRequest, Restored, find_old_data_floor,
 };
 use std::path::PathBuf;
 use units::Revision;
@@ -194,6 +194,7 @@ impl NewClusterArgs {
                 target,
                 bump: 0,
                 is_like_etcdutl: self.has_etcdutl_defaults,
+                intent: RestoreIntent::default(),
             },
             token,
             has_former_members,

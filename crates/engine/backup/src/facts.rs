@@ -82,6 +82,9 @@ pub(crate) fn etcd_of(
     let needed =
         |(KeyName { provider, name, key_id }, values)| NeededKey { provider, name, key_id, values };
     let samples = sampler.finish();
+    let mut profile = profile.finish(survey.meta.restore.map(origin), survey.meta.consistent_index);
+    profile.replaces_original = survey.meta.restore_intent.replaces_original;
+    profile.assumes_latest = survey.meta.restore_intent.assumes_latest;
     let etcd = Etcd {
         version: version_of(survey),
         cluster_id: None,
@@ -95,9 +98,7 @@ pub(crate) fn etcd_of(
         members: survey.members.iter().map(describe_member).collect(),
         doubt: None,
         encryption_keys: Some(counts.into_counts().map(needed).collect()),
-        profile: Some(
-            profile.finish(survey.meta.restore.map(origin), survey.meta.consistent_index),
-        ),
+        profile: Some(profile),
         token_revision: samples.token_revision(),
         has_v2_keys: false,
         auth_fingerprint: Some(

@@ -19,6 +19,7 @@
 
 mod deliver;
 mod examined;
+mod history_end;
 mod imported;
 mod live_state;
 mod newest;

@@ -232,6 +232,11 @@ impl snapshot::Progress for SharedSpool {
 }
 
 impl SpoolReader {
+    /// The file, which is complete once an attempt is proved.
+    pub(crate) fn file(&self) -> &File {
+        &self.shared.file
+    }
+
     /// Waits until an attempt has begun, and reads it from its beginning; `None` if there will be none.
     pub async fn tail(&self) -> Option<SpoolTail> {
         let mut turns = self.shared.turns.subscribe();

@@ -14,6 +14,8 @@ mod continuation;
 mod copies;
 mod deletions;
 mod event;
+mod foreign_backup;
+mod machine;
 mod options;
 mod orphans;
 mod pace;

@@ -300,7 +300,7 @@ impl HistoryAccess {
             let text = format!(
                 "{shared}; this point is from {origin}. If that is the wrong one, select a backup by name"
             );
-            // The lines of data have shown that `latest` omits no writes.
+            // The timelines have shown that `latest` omits no writes.
             warn(if is_latest { Doubt::warning(text) } else { Doubt::loss(text) });
         } else if let Some(moved) = listing.find_moved_cluster(None)
             && moved.is_recent

@@ -3,7 +3,7 @@
 use crate::ClusterState;
 use bytes::Bytes;
 use codec::{CodecError, Encoding};
-use etcd_schema::{Crc32c, KeyValue};
+use etcd_schema::Crc32c;
 use jiff::Timestamp;
 use prost::Message;
 use repository::history::{Block, BlockIndex};
@@ -87,14 +87,9 @@ impl RevisionChanges {
         sum.value()
     }
 
-    /// A sum of all but the values. It is stored unencrypted, where a sum of a short secret would give the secret away.
+    /// A sum of all but the values.
     pub(crate) fn fingerprint(&self) -> u32 {
-        let mut sum = Crc32c::default();
-        for change in &self.changes {
-            let kv = KeyValue::parse(&change.record).unwrap_or_default();
-            sum.update(&KeyValue { value: &(kv.value.len() as u64).to_be_bytes(), ..kv }.encode());
-        }
-        sum.value()
+        etcd_schema::fingerprint(self.changes.iter().map(|change| &change.record[..]))
     }
 }
 

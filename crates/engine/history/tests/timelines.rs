@@ -4,6 +4,7 @@
 mod clocks;
 mod clones;
 mod long;
+mod machines;
 mod merging;
 
 use codec::{Encoding, Identities};
@@ -174,7 +175,7 @@ async fn a_timeline_is_left_and_resumed_twice() {
     let second = scene.begin("b", 60, BUMP, 50).await;
     scene.record(second, 60..110, BUMP).await;
     scene.record(first, 120..170, 105).await;
-    scene.expect("latest", (1, 110), "two lines of data").await;
+    scene.expect("latest", (1, 110), "two open timelines").await;
     scene.roll_back("b").await;
     // A merged segment spans the time in which its timeline was not live.
     for _ in 0..2 {
@@ -190,7 +191,7 @@ async fn a_timeline_is_left_and_resumed_twice() {
     assert!(scene.choose(&time(55)).await.warnings.contains("timeline 2 may already"));
 
     scene.record(second, 180..230, BUMP + 5).await;
-    scene.expect("latest", (2, BUMP + 10), "two lines of data").await;
+    scene.expect("latest", (2, BUMP + 10), "two open timelines").await;
     scene.expect(&time(147), (1, 108), "timeline 2 was live until").await;
 }
 
@@ -210,7 +211,7 @@ async fn latest_asks_after_a_rollback_until_the_old_data_is_stored_again() {
         scene.expect("latest", (0, BUMP + 2), "").await;
         scene.roll_back("b").await;
         let warnings = scene.choose("latest").await.warnings;
-        assert!(warnings.contains("two lines of data"), "{has_history}: {warnings}");
+        assert!(warnings.contains("two open timelines"), "{has_history}: {warnings}");
         assert!(warnings.contains("preceded a restore"), "{has_history}: {warnings}");
 
         scene.back_up("a", 90, 106, 50);
@@ -255,7 +256,7 @@ async fn a_copy_that_is_captured_next_to_the_original_does_not_replace_it() {
     scene.record(original, 0..100, 100).await;
     let copy = scene.begin("b", 42, BUMP, 50).await;
     scene.record(copy, 42..102, BUMP).await;
-    scene.expect("latest", (1, 110), "two lines of data").await;
+    scene.expect("latest", (1, 110), "two open timelines").await;
     scene.expect(&time(73), (1, 107), "timeline 2 was also live").await;
     scene.expect(&time(27), (1, 103), "").await;
 }
@@ -359,7 +360,7 @@ async fn an_emptied_cluster_is_warned_of_after_it_has_passed_the_old_revision() 
         scene.record(empty, 60..160, 1).await;
         scene.back_up(cluster_id, 160, 11, 3);
         let choice = scene.expect("latest", (2, 11), "the revision has fallen from 7 to 1").await;
-        assert!(choice.warnings.contains("two lines of data") && choice.warnings.contains("@7"));
+        assert!(choice.warnings.contains("two open timelines") && choice.warnings.contains("@7"));
     }
 }
 
@@ -373,7 +374,7 @@ async fn rollback_to_an_emptied_cluster_leaves_two_lines() {
     scene.record(restored, 100..150, BUMP).await;
     scene.back_up("a", 160, 4, 3);
     scene.record(empty, 160..190, 4).await;
-    let choice = scene.expect("latest", (1, 7), "two lines of data").await;
+    let choice = scene.expect("latest", (1, 7), "two open timelines").await;
     assert!(choice.warnings.contains(&format!("@{}", BUMP + 5)), "{choice:?}");
 }
 
@@ -422,7 +423,7 @@ async fn a_backup_of_a_copy_that_is_ahead_of_the_captured_cluster_is_not_taken_s
     scene.record(timeline, 0..50, 100).await;
     scene.back_up("a", 22, 108, 50);
     let warnings = scene.choose("latest").await.warnings;
-    assert!(warnings.contains("two lines of data") && warnings.contains("@105"), "{warnings}");
+    assert!(warnings.contains("two open timelines") && warnings.contains("@105"), "{warnings}");
 
     scene.record(timeline, 50..100, 105).await;
     assert_eq!(scene.expect("revision:108", (1, 108), "").await.base, 100);

@@ -199,11 +199,6 @@ impl Listing {
     pub(crate) fn locate(&self, id: BackupId) -> Timestamp {
         self.get(id).map_or(id.started(), |backup| backup.manifest.position())
     }
-
-    /// The position of the last backup that confirms all changes before it.
-    pub(crate) fn find_confirmed_position(&self) -> Option<Timestamp> {
-        self.began_anew.iter().map(|id| self.locate(*id)).max()
-    }
 }
 
 pub(crate) fn notes_folder(cluster: &ClusterName) -> String {

@@ -34,6 +34,7 @@ mod survey;
 mod timeline;
 mod undescribed;
 mod vanished;
+mod writers;
 
 #[cfg(test)]
 mod tests;
@@ -62,3 +63,4 @@ pub use survey::{HistorySurvey, HistorySurveyor, SurveyDetail};
 pub(crate) use timeline::GUARD_PIN;
 pub use timeline::{TimelineId, TimelineStart};
 pub use vanished::VanishedSegments;
+pub use writers::WriterChange;

@@ -21,13 +21,17 @@ mod history;
 mod hold;
 mod lines;
 mod loss;
+mod moves;
 mod profile;
 mod relation;
 mod sharing;
 mod table;
+mod takeover;
 #[cfg(test)]
 mod tests;
 mod trace;
+mod tree;
+mod unasked;
 
 pub(crate) use history::find_losses;
 pub use history::name_loss_mark;
@@ -37,11 +41,15 @@ pub use loss::{
     BackupSummary, DELETION_KEPT_FOR, HistoryEnd, KeyCounts, Loss, LossKind, Losses,
     is_mass_deletion, is_most_lost,
 };
+pub use moves::MovedCluster;
 pub use profile::{DataProfile, KeyStamp, ProfileSampler, RestoreOrigin};
-pub use relation::{Evidence, INDEX_TOLERANCE, Observation, Relation, is_bump, relate};
+pub use relation::{
+    Evidence, INDEX_TOLERANCE, Observation, Relation, is_bump, is_loopback, relate,
+};
 pub(crate) use sharing::IN_USE_FOR;
-pub use sharing::{MovedCluster, SharedName};
+pub use sharing::SharedName;
 pub use table::LineRow;
+pub use tree::{Branch, BranchStart};
 
 use crate::{
     BackupId, Manifest, Repository,
@@ -73,6 +81,8 @@ pub struct Lineage {
     pub(crate) newest: Option<BackupSummary>,
     /// When the cluster was last restored or returned to earlier data.
     pub(crate) recovered: Option<Timestamp>,
+    /// The position of the last backup that confirms all changes before it.
+    confirmed: Option<Timestamp>,
     /// For each backup, the starts of the losses and of the decline that lead to it, oldest first.
     declines: BTreeMap<BackupId, Vec<BackupSummary>>,
     steps: Vec<Step>,
@@ -88,6 +98,9 @@ pub struct LineageRecord {
     pub relation: Relation,
     /// What showed that.
     pub evidence: Evidence,
+    /// After a restore at other addresses that may be a rehearsal, the original's last backup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub original: Option<BackupId>,
     #[serde(flatten)]
     state: LineageState,
 }
@@ -198,8 +211,9 @@ impl Repository {
         // Only the listing shows whether an import is superseded.
         if let Some(previous) = previous.filter(is_plain).filter(|_| !manifest.is_import()) {
             let (record, _) = judge_next([previous], &Annotations::default(), manifest, same_hash);
-            if record.as_ref().is_some_and(|record| record.relation == Relation::Continues) {
-                manifest.lineage = record;
+            if let Some(record) = record.filter(|record| record.relation == Relation::Continues) {
+                let original = previous.lineage.as_ref().and_then(|record| record.original);
+                manifest.lineage = Some(LineageRecord { original, ..record });
                 return;
             }
         }
@@ -262,9 +276,16 @@ fn judge_next<'a>(
     let position = after_last.map_or(next.started, |earliest| earliest.max(next.started));
     let judged = tracer.add(next, position, same_hash);
     let state = tracer.state().clone();
-    let record =
-        judged.map(|(relation, evidence)| LineageRecord { position, relation, evidence, state });
-    (record, tracer.finish().find_suspect())
+    let lineage = tracer.finish();
+    let original = lineage.find_original_to_record();
+    let record = judged.map(|(relation, evidence)| LineageRecord {
+        position,
+        relation,
+        evidence,
+        original,
+        state,
+    });
+    (record, lineage.find_suspect())
 }
 
 fn trace_all<'a>(

@@ -27,8 +27,12 @@ pub fn bump_snapshot(
     is_interrupted: &dyn Fn() -> bool,
 ) -> Result<Snapshot<Verified>, RestoreError> {
     let revision = raised(source.survey().revision(), bump)?;
-    let rewrite =
-        Rewrite { cluster: None, bump_to: (bump > 0).then_some(revision.0), origin: None };
+    let rewrite = Rewrite {
+        cluster: None,
+        bump_to: (bump > 0).then_some(revision.0),
+        origin: None,
+        intent: etcd_schema::RestoreIntent::default(),
+    };
     let on_bytes =
         |_| if is_interrupted() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) };
     let mut output = BufWriter::with_capacity(1 << 20, file);

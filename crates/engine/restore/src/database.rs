@@ -23,7 +23,7 @@
 use crate::target::TargetVersion;
 use bolt::{Bucket, BuildError, Builder, Built, Db, Options, Patch};
 use etcd_raftfiles::restore::RestoredCluster;
-use etcd_schema::{ConfState, MemberId, Meta, RecordRevision, StatusHash, bucket};
+use etcd_schema::{ConfState, MemberId, Meta, RecordRevision, RestoreIntent, StatusHash, bucket};
 use std::{
     collections::BTreeMap,
     io::{Seek, Write},
@@ -56,6 +56,8 @@ pub(crate) struct Rewrite<'a> {
     pub(crate) bump_to: Option<i64>,
     /// The source's revision, if the result records that it was restored from there.
     pub(crate) origin: Option<i64>,
+    /// The rest of that record.
+    pub(crate) intent: RestoreIntent,
 }
 
 /// Why the `db` could not be built.
@@ -294,7 +296,8 @@ impl Rewrite<'_> {
             set(Meta::SCHEDULED_COMPACT, RecordRevision { main, sub: 0 }.encode().to_vec());
         }
         if let Some(from) = self.origin {
-            set(Meta::RESTORE, [from, self.bump_to.unwrap_or(from)].map(i64::to_be_bytes).concat());
+            let to = self.bump_to.unwrap_or(from);
+            set(Meta::RESTORE, Meta::encode_restore(from, to, self.intent));
         }
         Ok(rows.iter().try_for_each(|(key, value)| sink.put(key, value))?)
     }

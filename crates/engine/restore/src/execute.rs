@@ -189,6 +189,7 @@ impl RestorePlan<'_> {
             cluster: Some((&self.cluster, self.target.database_form())),
             bump_to: self.bump_to.map(|revision| revision.0),
             origin: self.records_origin.then(|| self.source.survey().revision().0),
+            intent: self.intent,
         }
     }
 

@@ -4,6 +4,7 @@ use crate::{
     ahead::raised, cluster::ClusterError, error::RestoreError, find_member, target::TargetVersion,
 };
 use etcd_raftfiles::restore::RestoredCluster;
+use etcd_schema::RestoreIntent;
 use snapshot::{Snapshot, Walked};
 use std::path::{Path, PathBuf};
 use units::Revision;
@@ -54,6 +55,7 @@ pub struct RestorePlan<'s> {
     pub(crate) target: TargetVersion,
     pub(crate) bump_to: Option<Revision>,
     pub(crate) records_origin: bool,
+    pub(crate) intent: RestoreIntent,
 }
 
 impl<'s> RestorePlan<'s> {
@@ -78,19 +80,27 @@ impl<'s> RestorePlan<'s> {
         let revision = source.survey().revision();
         let bump_to = raised(revision, bump)?;
         let bump_to = (bump > 0).then_some(bump_to);
-        Ok(Self { source, cluster, destination, target, bump_to, records_origin: false })
+        Ok(Self {
+            source,
+            cluster,
+            destination,
+            target,
+            bump_to,
+            records_origin: false,
+            intent: RestoreIntent::default(),
+        })
     }
 
     /// Adds what etcdutl lacks. The database records this restore, so that a backup can tell it
     /// from an old disk that came back; clients do not see that. With a bump, the cluster is also
-    /// [raised](RestoredCluster::raised).
+    /// [raised](RestoredCluster::raised). `intent` is part of that record.
     #[must_use]
-    pub fn with_extensions(self) -> Self {
+    pub fn with_extensions(self, intent: RestoreIntent) -> Self {
         let cluster = match self.bump_to {
             Some(revision) => self.cluster.raised(revision.to_unsigned()),
             None => self.cluster,
         };
-        Self { cluster, records_origin: true, ..self }
+        Self { cluster, records_origin: true, intent, ..self }
     }
 
     /// The new cluster.

@@ -8,7 +8,7 @@
 //! data, not a proof against an adversary.
 
 use crate::{
-    Crc32c, ReadError, Record, bucket,
+    Crc32c, KeyValue, ReadError, Record, bucket,
     compaction::{Dropped, KeepSet, outside_keep_set},
 };
 
@@ -155,4 +155,15 @@ fn sum<'a>(
         }
     }
     Ok(crc.value())
+}
+
+/// A sum of one revision's records without their values. History stores it unencrypted, where a
+/// sum of a short secret would give the secret away.
+pub fn fingerprint<'a>(records: impl IntoIterator<Item = &'a [u8]>) -> u32 {
+    let mut sum = Crc32c::default();
+    for record in records {
+        let kv = KeyValue::parse(record).unwrap_or_default();
+        sum.update(&KeyValue { value: &(kv.value.len() as u64).to_be_bytes(), ..kv }.encode());
+    }
+    sum.value()
 }

@@ -20,6 +20,17 @@ pub struct Meta {
     pub storage_version: Option<String>,
     /// The revision that Lifeboat last restored, and the one that the cluster then started at.
     pub restore: Option<(i64, i64)>,
+    /// What that restore was meant to be.
+    pub restore_intent: RestoreIntent,
+}
+
+/// What a recovery knows, and a later backup of the cluster could not find out.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RestoreIntent {
+    /// The result replaces the original cluster. Otherwise it may be a copy.
+    pub replaces_original: bool,
+    /// It is meant to have all writes, but not all hosts were asked for their backups.
+    pub assumes_latest: bool,
 }
 
 /// JSON of raft's `ConfState`. Ids are numbers above 2^53, so they are parsed as integers.
@@ -74,8 +85,16 @@ impl Meta {
     pub const FINISHED_COMPACT: &[u8] = b"finishedCompactRev";
     /// Key of [`storage_version`](Self::storage_version), text.
     pub const STORAGE_VERSION: &[u8] = b"storageVersion";
-    /// Key of [`restore`](Self::restore), twice 8 bytes big-endian. etcd keeps it, but never reads it.
+    /// Key of [`restore`](Self::restore), twice 8 bytes big-endian, with an optional byte for the
+    /// [`RestoreIntent`] between them. etcd keeps it, but never reads it.
     pub const RESTORE: &[u8] = b"lifeboatRestore";
+
+    /// The value of [`RESTORE`](Self::RESTORE). Release 1.2 reads only its two ends.
+    pub fn encode_restore(from: i64, to: i64, intent: RestoreIntent) -> Vec<u8> {
+        let flags = u8::from(intent.replaces_original) | u8::from(intent.assumes_latest) << 1;
+        let flags: &[u8] = if flags == 0 { &[] } else { &[flags] };
+        [&from.to_be_bytes(), flags, &to.to_be_bytes()].concat()
+    }
 
     /// Takes one pair of the bucket in.
     pub fn read(&mut self, key: &[u8], value: &[u8]) -> Result<(), SchemaError> {
@@ -94,6 +113,11 @@ impl Meta {
                 let ends = value.first_chunk().zip(value.last_chunk());
                 self.restore =
                     ends.map(|(from, to)| (i64::from_be_bytes(*from), i64::from_be_bytes(*to)));
+                let flags = if value.len() > 16 { value[8] } else { 0 };
+                self.restore_intent = RestoreIntent {
+                    replaces_original: flags & 1 != 0,
+                    assumes_latest: flags & 2 != 0,
+                };
             }
             _ => {}
         }

@@ -8,7 +8,7 @@ use crate::{
 use etcd_schema::{AUTH_ENABLED, AlarmType, ReadError, Record, bucket, count_live_keys, records};
 use restore::{Destination, RestoreError, Room, TargetVersion};
 use snapshot::{Snapshot, SnapshotError, Verified};
-use source::{CheckedPoint, LoadedPoint, RepositoryPoint, RestoreRequest};
+use source::{CheckedPoint, LoadedPoint, RepositoryPoint, RestoreIntent, RestoreRequest};
 use std::{
     fs::File,
     io::{self, Seek},
@@ -111,6 +111,7 @@ pub(crate) fn restore_member(
         target: Some(target),
         bump: point.bump(None),
         is_like_etcdutl: false,
+        intent: RestoreIntent::default(),
     };
     Ok(checked.restore(&request, drop, is_stopped)?.revision)
 }

@@ -39,7 +39,7 @@ pub fn list_skipped(listing: &Listing, targets: &[Target]) -> Vec<KnownLoss> {
     targets.iter().filter_map(find).collect()
 }
 
-/// Adds the last backup of each other line of data, so that a restore from a copy of `latest` has
+/// Adds the last backup of each other timeline, so that a restore from a copy of `latest` has
 /// the same choice as one from the original repository.
 pub fn add_other_lines(listing: &Listing, ids: &mut Vec<BackupId>) {
     let now = Timestamp::now();

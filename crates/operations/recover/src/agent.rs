@@ -14,6 +14,7 @@ use crate::{
 use etcd_live::{AlarmKind, DataHash};
 use etcd_schema::{ClusterId, MemberId};
 use hosts::spec::{CLIENT_PORT, ClientCertificates, ResolvedHost, Service};
+use repository::lineage::RestoreOrigin;
 use serde::{Deserialize, Serialize};
 use source::{ExpectedHash, MemberReport, PlannedCluster};
 use std::{
@@ -25,6 +26,7 @@ use units::Revision;
 
 mod ask;
 mod new_cluster;
+mod origin;
 mod process;
 
 /// What the `lifeboat` on a host is asked about its member. It may have a password, so it has no
@@ -78,6 +80,10 @@ pub struct AgentQuestion {
     /// then not queried.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stored_writes: Option<(Revision, data_dir::WriteSample)>,
+    /// Asks which point the cluster was restored from. The snapshot that shows it is held in a
+    /// temporary file, in this directory or its nearest existing parent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub origin_via: Option<PathBuf>,
     /// A question about other members. The host's own member is then not queried.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub peers: Option<PeerQuestion>,
@@ -217,6 +223,9 @@ pub struct AgentAnswer {
     /// The response to [`AgentQuestion::evidence_at`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub evidence: Option<DataEvidence>,
+    /// The response to [`AgentQuestion::origin_via`], if Lifeboat has restored the cluster.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub origin: Option<RestoreOrigin>,
     /// The response to [`AgentQuestion::peers`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub peers: Option<PeerAnswer>,

@@ -17,7 +17,7 @@ use hosts::{
 use restore::{Destination, Progress, RestoreError, TargetVersion, hash_restored, parse_cluster};
 use serde::{Deserialize, Serialize};
 use snapshot::SnapshotError;
-use source::{CheckedPoint, RestoreRequest, Restored, SourceError};
+use source::{CheckedPoint, RestoreIntent, RestoreRequest, Restored, SourceError};
 use std::{
     collections::BTreeMap,
     fs,
@@ -248,6 +248,7 @@ fn snap_path(member: &str) -> String {
 pub fn build_member_data(
     plan: &RecoveryPlan,
     point: CheckedPoint,
+    intent: RestoreIntent,
     folder: &Path,
     hash: TransferHash,
     on_progress: impl Fn(Progress),
@@ -282,6 +283,7 @@ pub fn build_member_data(
         target,
         bump,
         is_like_etcdutl: !plan.raises_counters,
+        intent,
     };
     let has_vault = has_vault_keyring(&point.snapshot.db());
     let Restored { cluster, revision, target, .. } =

@@ -126,9 +126,14 @@ pub enum ReplaceError {
         "the other members may have lost data: they are at revision {revision}, but {holder} is at {known}"
     )]
     Behind { revision: Revision, holder: String, known: Revision },
-    /// The cluster was recovered from older data than this member's.
-    #[error("the cluster was restored to revision {restored}, but {member} has writes up to {own}")]
-    LaterWrites { member: String, restored: Revision, own: Revision },
+    /// The cluster was recovered from older data than this host has.
+    #[error(
+        "the cluster was restored to revision {restored}, but {holder} has writes up to {known}"
+    )]
+    LaterWrites { holder: String, restored: Revision, known: Revision },
+    /// The cluster was recovered, perhaps from older data than this host has.
+    #[error("cannot check whether the restored cluster has all writes that this host has: {why}")]
+    UnknownOrigin { why: String },
     /// The member's data and the cluster have the same IDs, but not the same history.
     #[error(
         "{member}'s data may have writes that the cluster lacks: the others were forced into a new cluster or started empty, or one of the two is corrupt"
@@ -225,8 +230,12 @@ impl Explain for ReplaceError {
             ),
             Self::LaterWrites { .. } => advise!(
                 "to keep them, run `lifeboat recover rollback` on the other hosts, and then here \
-                 `lifeboat recover run --discover localhost --from-member newest`",
+                 `lifeboat recover run --discover localhost`",
                 "discard them" => EvenThoughHealthy,
+            ),
+            Self::UnknownOrigin { .. } => advise!(
+                "correct the cause, and retry",
+                "join the other members anyway" => EvenThoughHealthy,
             ),
             Self::Diverged { .. } => advise!(
                 "to compare all data, stop etcd on the other hosts, and run `lifeboat recover run`",

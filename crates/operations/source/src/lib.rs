@@ -42,6 +42,7 @@ pub use data_lineage::{DataLineage, LineageRelation};
 pub use elsewhere::{Elsewhere, SpooledChanges};
 pub use encryption::{EncryptedValues, KeyDependency, KeyLocation};
 pub use error::SourceError;
+pub use etcd_schema::RestoreIntent;
 pub use history::Severity;
 pub use included::FilesOfPoint;
 pub use keys::{KeyView, StoredChange};
@@ -93,7 +94,7 @@ pub struct ReadOptions {
     /// The encryption-at-rest keys that the user has specified. By default, those that the backups
     /// include are used.
     pub keyring: Option<Keyring>,
-    /// What to do if `latest` could mean several lines of data.
+    /// What to do if `latest` could mean several open timelines.
     pub lines: LineChoice,
     /// Whether a point with a known loss may be restored or exported. A reader that only shows
     /// data accepts it.
@@ -104,7 +105,7 @@ pub struct ReadOptions {
     pub elsewhere: Elsewhere,
 }
 
-/// What a reader does if `latest` could mean several lines of data.
+/// What a reader does if `latest` could mean several open timelines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LineChoice {
     /// It fails, so that the user chooses.

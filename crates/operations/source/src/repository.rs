@@ -39,7 +39,7 @@ pub struct RepositoryPoint {
     pub etcd_version: Option<String>,
     /// The point that was requested.
     pub requested: RestorePoint,
-    /// The lines of data, if [`LineChoice::BeforeOutage`] has chosen between them.
+    /// The timelines, if [`LineChoice::BeforeOutage`] has chosen between them.
     pub outage: Option<Box<SeveralLines>>,
     /// The later changes in a spool on this machine. They are also one of the point's losses.
     pub spooled: Option<SpooledChanges>,

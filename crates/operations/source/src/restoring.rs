@@ -1,6 +1,7 @@
 //! Restores a checked point to data directories.
 
 use crate::{CheckedPoint, Notice, SourceError};
+use etcd_schema::RestoreIntent;
 use restore::{
     Destination, Progress, RestoreError, RestorePlan, RestoreReport, RestoredCluster,
     TargetVersion, release_of,
@@ -21,6 +22,8 @@ pub struct RestoreRequest {
     pub bump: u64,
     /// Whether the result is etcdutl's: no record of the restore, and a raft log that restarts.
     pub is_like_etcdutl: bool,
+    /// What the record of the restore says besides its revisions.
+    pub intent: RestoreIntent,
 }
 
 /// The result of a restore or a dry run.
@@ -82,11 +85,11 @@ impl CheckedPoint {
         &self,
         request: &RestoreRequest,
     ) -> Result<(RestorePlan<'_>, TargetVersion), RestoreError> {
-        let RestoreRequest { cluster, destination, target, bump, is_like_etcdutl } =
+        let RestoreRequest { cluster, destination, target, bump, is_like_etcdutl, intent } =
             request.clone();
         let target = target.map_or_else(|| self.default_target(), Ok)?;
         let plan = RestorePlan::new(&self.snapshot, cluster, destination, target, bump)?;
-        Ok((if is_like_etcdutl { plan } else { plan.with_extensions() }, target))
+        Ok((if is_like_etcdutl { plan } else { plan.with_extensions(intent) }, target))
     }
 
     /// The version that the repository records, or else the one in the snapshot.

@@ -11,8 +11,8 @@ use restore::{Destination, RevisionFloor, TargetVersion, parse_cluster};
 use snapshot::DigestRule;
 use source::{
     DEFAULT_CLUSTER, DEFAULT_NAME, LineChoice, LiveState, LoadedPoint, LowBump, MemberNote,
-    MemberRequest, Notice, Notices, ReadOptions, RepositoryPoint, RequestedBump, RestoreRequest,
-    Severity, SourceError,
+    MemberRequest, Notice, Notices, ReadOptions, RepositoryPoint, RequestedBump, RestoreIntent,
+    RestoreRequest, Severity, SourceError,
 };
 use std::{
     fs,
@@ -98,7 +98,14 @@ async fn load(point: &RepositoryPoint) -> LoadedPoint {
 fn request(parent: &Path, target: Option<TargetVersion>) -> RestoreRequest {
     let cluster = parse_cluster(DEFAULT_CLUSTER, "token", &[]).unwrap();
     let destination = Destination::AllMembers { dir: parent.join("data") };
-    RestoreRequest { cluster, destination, target, bump: 10, is_like_etcdutl: false }
+    RestoreRequest {
+        cluster,
+        destination,
+        target,
+        bump: 10,
+        is_like_etcdutl: false,
+        intent: RestoreIntent::default(),
+    }
 }
 
 fn assert_warnings(notices: impl Iterator<Item = Notice>, expected: &[&str]) {

@@ -38,7 +38,7 @@ pub struct ClusterFacts {
     pub(crate) sample: Sample,
     /// The numbers of two timelines that were recently captured side by side.
     pub concurrent_timelines: Option<[u32; 2]>,
-    /// The lines of data that a restore finds, if history contradicts the last backup.
+    /// The timelines that a restore finds, if history contradicts the last backup.
     pub contradiction: Option<SeveralLines>,
     /// What the writers have reported since the last backup.
     pub(crate) reports: Vec<WriterReport>,
@@ -167,7 +167,7 @@ pub struct Evidence {
     pub(crate) observed: Observations,
     /// Whether the last backup or the history after it could not be read.
     pub(crate) is_unreadable: bool,
-    /// The lines of data, if there are several.
+    /// The timelines, if there are several.
     pub(crate) lines: Option<SeveralLines>,
     /// The peer URLs in the latest backup that lists several members.
     pub(crate) peer_urls: Vec<String>,
@@ -323,9 +323,9 @@ impl Evidence {
 
     fn observe_latest(&mut self, now: Timestamp) {
         let observation = match (&self.lines, self.latest_point) {
-            (Some(_), _) => Observation::Unavailable("there are several lines of data".to_owned()),
+            (Some(_), _) => Observation::Unavailable("there are several open timelines".to_owned()),
             (None, None) => Observation::Unavailable("no point can be restored".to_owned()),
-            (None, Some(_)) => Observation::Seen("there is one line of data".to_owned(), now),
+            (None, Some(_)) => Observation::Seen("there is one open timeline".to_owned(), now),
         };
         self.observed.insert(CheckKind::Latest, observation);
     }

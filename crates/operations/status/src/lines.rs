@@ -1,4 +1,4 @@
-//! Findings about several lines of data.
+//! Findings about several open timelines.
 
 use crate::{ClusterFacts, Finding, FindingKind, Severity};
 use ::history::RestorePoint;

@@ -56,7 +56,7 @@ pub struct ClusterStatus {
     pub attention: Vec<Finding>,
     /// What a recovery depends on besides the repository, and what could not be checked.
     pub notes: Vec<String>,
-    /// The lines of data, if there are several. The most recent is first.
+    /// The timelines, if there are several. The most recent is first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub lines: Vec<LineRow>,
     /// The backups that show a fallen revision.

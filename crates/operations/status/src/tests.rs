@@ -526,7 +526,7 @@ async fn a_revision_below_recorded_history_is_a_problem_until_it_is_acknowledged
         assert_eq!(names(&status), ["revision_fell"]);
         let finding = &status.attention[0];
         assert!(finding.message.contains("has fallen from 100 to 15"), "{finding:?}");
-        assert!(finding.message.starts_with("prod has two lines of data: "), "{finding:?}");
+        assert!(finding.message.starts_with("prod has two open timelines: "), "{finding:?}");
         assert!(finding.help.text(|_| None).contains("lifeboat confirm"), "{finding:?}");
         assert_eq!(status.lines.len(), 2);
         match remedy {

@@ -268,7 +268,7 @@ impl Confirmation {
     fn describe(&self) -> String {
         let Self { cluster, running, repositories, .. } = self;
         if repositories.is_empty() {
-            return format!("{cluster} has one line of data, so there is nothing to confirm\n");
+            return format!("{cluster} has one open timeline, so there is nothing to confirm\n");
         }
         let mut text = String::new();
         for OpenQuestion { repository, lines, losses, .. } in repositories {

@@ -1,6 +1,7 @@
 //! `list`: what the repository has.
 
 mod terminal;
+mod tree;
 
 use super::args::{BackupFilter, RepositoryArgs, warn_if_hidden};
 use crate::{
@@ -15,7 +16,7 @@ use jiff::Timestamp;
 use operator::store::{BackupsInStore, show_once};
 use repository::{
     BackupId, ClusterName, Manifest, Repository,
-    history::HistoryStatus,
+    history::{HistoryCatalog, HistoryStatus},
     listing::{FallenRevision, ListedBackup, Listing, OrphanFolder, State, UnfitReason},
 };
 use serde::Serialize;
@@ -25,8 +26,9 @@ use units::age;
 /// List the backups in a repository
 ///
 /// Sorts each cluster's backups by revision, latest first. Prints a table on a
-/// terminal and comma-separated values in a pipe. Exits with 3 if a backup is
-/// damaged or incomplete, and with 1 if a manifest cannot be read.
+/// terminal, with a tree if there are several timelines, and comma-separated
+/// values in a pipe. Exits with 3 if a backup is damaged or incomplete, and
+/// with 1 if a manifest cannot be read.
 ///
 /// Example:
 ///   lifeboat list --repo s3://backups/etcd --since 7d
@@ -104,6 +106,9 @@ struct FallenJson<'a> {
 
 impl ListArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
+        let is_default_format = context.format == Format::Simple && !context.has_format_flag;
+        let is_for_terminal = is_default_format && stdout().is_terminal();
+        let mut tables = Vec::new();
         let (url, listings, fallen) = block_on(async {
             let repository = self.repository.open().await?;
             let (mut listings, mut fallen) = (Vec::new(), Vec::new());
@@ -119,10 +124,13 @@ impl ListArgs {
                 {
                     warn_if_hidden(&repository, Some(&cluster)).await;
                 }
-                note_history(&repository, &listing).await;
-                let fell = listing.fallen_revision(Timestamp::now());
-                fallen.extend(fell.map(|fell| (cluster, fell)));
+                let (catalog, now) = (note_history(&repository, &listing).await, Timestamp::now());
+                fallen.extend(listing.fallen_revision(now).map(|fell| (cluster, fell)));
+                let tree = is_for_terminal.then(|| tree::render(&listing, &catalog, now));
                 listing.backups.retain(|backup| self.filter.covers(backup.manifest.started));
+                if let Some(tree) = tree.filter(|_| !listing.backups.is_empty()) {
+                    tables.push(terminal::render(&listing, now) + &tree);
+                }
                 listings.push(listing);
             }
             #[cfg(feature = "operator")]
@@ -139,9 +147,9 @@ impl ListArgs {
         for (cluster, fallen) in &fallen {
             warn_fallen(Some(fallen), cluster);
         }
-        let is_default_format = context.format == Format::Simple && !context.has_format_flag;
-        output::print_result(&match is_default_format && stdout().is_terminal() {
-            true => terminal::render(&listings, Timestamp::now()),
+        output::print_result(&match is_for_terminal {
+            true if tables.is_empty() => "No backups found.\n".to_owned(),
+            true => tables.join("\n"),
             false => render(context.format, &url, &listings, &fallen),
         })?;
         let sound = |backup: &ListedBackup| {
@@ -184,15 +192,13 @@ async fn show_in_kubernetes(store: &str, backups: &BackupsInStore<'_>) -> Result
 }
 
 /// Says on stderr how far history reaches. The backups are listed even if it cannot be read.
-async fn note_history(repository: &Repository, listing: &Listing) {
+async fn note_history(repository: &Repository, listing: &Listing) -> HistoryCatalog {
     let cluster = &listing.cluster;
     let catalog = match repository.history(cluster).await {
         Ok(catalog) => catalog,
         Err(error) => {
-            return warning!(
-                "cannot list the history of {cluster}: {}",
-                etcd_live::one_line(&error)
-            );
+            warning!("cannot list the history of {cluster}: {}", etcd_live::one_line(&error));
+            return HistoryCatalog::default();
         }
     };
     catalog.unreadable.iter().for_each(|error| warning!("{error}"));
@@ -208,6 +214,7 @@ async fn note_history(repository: &Repository, listing: &Listing) {
         None => {}
     }
     status.holes().for_each(|hole| stderr_line!("note: {cluster}: {hole}"));
+    catalog
 }
 
 /// What is there besides backups, on stderr.

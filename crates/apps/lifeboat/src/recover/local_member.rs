@@ -70,16 +70,16 @@ impl LocalMember {
         }
         if self.repository.is_given() {
             let listing = async {
-                self.repository
-                    .open()
-                    .await
-                    .ok()?
-                    .backups(&self.found.spec.cluster.parse().ok()?)
-                    .await
-                    .ok()
+                let repository = self.repository.open().await.ok()?;
+                let cluster = self.found.spec.cluster.parse().ok()?;
+                let both =
+                    futures::try_join!(repository.backups(&cluster), repository.history(&cluster));
+                both.ok()
             };
-            hints.listing = tokio::time::timeout(STORE_TIMEOUT, listing).await.ok().flatten();
-            if hints.listing.is_none() {
+            if let Ok(Some((listing, catalog))) = tokio::time::timeout(STORE_TIMEOUT, listing).await
+            {
+                (hints.listing, hints.catalog) = (Some(listing), catalog);
+            } else {
                 warning!("cannot read the backups, so the cluster is not compared with them");
             }
         }

@@ -45,8 +45,8 @@ pub(super) fn note_rollback(plan: &RecoveryPlan, journal: &Journal) {
         Ok(results.iter().all(|result| matches!(result, Ok(Ok(())))))
     };
     if !block_on(note_all).unwrap_or(false) {
-        info_line!(
-            "note: the rollback could not be recorded in the repository; as soon as that is \
+        warning!(
+            "the rollback could not be recorded in the repository; as soon as that is \
              available, run `lifeboat backup` on one of the cluster's hosts, and then `lifeboat \
              confirm` if it reports a loss; until then, `latest` may be the data that was rolled back"
         );

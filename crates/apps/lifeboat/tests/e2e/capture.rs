@@ -1,5 +1,6 @@
 //! `history capture` beside real clusters.
 
+mod copies;
 mod encrypted;
 mod faults;
 mod key_loss;

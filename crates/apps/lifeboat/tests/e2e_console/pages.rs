@@ -227,7 +227,7 @@ fn lines_of_data_are_listed_with_the_points_that_status_prints() {
     site.run("backup").code_is(6);
     let status = site.run("status --json").code_is(1).json();
     let lines = status["clusters"][0]["lines"].as_array().unwrap();
-    let mut parts = vec!["prod has two lines of data", "Lines of data"];
+    let mut parts = vec!["prod has two open timelines", "Open timelines"];
     parts.extend(lines.iter().map(|line| line["point"].as_str().unwrap()));
     assert_eq!(parts.len(), 4, "{status}");
     assert_has(&site.console("").page(PROD), &parts);

@@ -242,6 +242,6 @@ fn latest_is_ambiguous_after_an_old_disk_caught_up_while_the_capture_reconnected
     signal("-CONT");
     let status = || site.run("status -w json").stdout;
     until("the loss", || status().contains("revision_fell").then_some(()), status);
-    site.drill("").code_is(5).stderr_has(&["two lines of data", &format!("@{good} ")]);
+    site.drill("").code_is(5).stderr_has(&["two open timelines", &format!("@{good} ")]);
     assert_eq!(site.drill("--at mark:good").ok().json()["point"]["revision"], good);
 }

@@ -28,10 +28,10 @@ impl World {
             "drill",
         ] {
             let run = self.machine.run(command);
-            assert!(run.code == Some(5) && run.stderr.contains("two lines of data"), "{run}");
+            assert!(run.code == Some(5) && run.stderr.contains("two open timelines"), "{run}");
         }
         let shown = self.machine.run("inspect get /k/01").code_is(6);
-        assert!(shown.stderr.contains("two lines of data"), "{shown}");
+        assert!(shown.stderr.contains("two open timelines"), "{shown}");
 
         for (answer, state) in [("1", Some(real)), ("2", Some(trial)), ("", None), ("3", None)] {
             let run = self.machine.run_on_terminal(&format!("export typed{answer}.db"), answer);

@@ -1,4 +1,4 @@
-//! Each seed has two events that can leave a second line of data. `latest` must be the cluster's
+//! Each seed has two events that can leave a second timeline. `latest` must be the cluster's
 //! state, or a question that lists every line, whatever the clock says.
 
 use crate::e2e_model::{
@@ -183,7 +183,7 @@ impl World {
                 assert!(points.len() > 1 && points.iter().any(has_state), "{run}");
                 let status = self.machine.run("status");
                 assert!(
-                    status.code == Some(1) && status.stdout.contains("lines of data"),
+                    status.code == Some(1) && status.stdout.contains("open timelines"),
                     "{status}"
                 );
             }

@@ -21,7 +21,7 @@ struct Draft {
 
 /// The points in the table of a command that has refused to choose, the most recent first.
 pub(crate) fn list_candidates(run: &Run) -> Vec<&str> {
-    let table = run.stderr.split_once("lines of data; choose one").unwrap_or_default().1;
+    let table = run.stderr.split_once("open timelines; choose one").unwrap_or_default().1;
     table.lines().filter_map(|row| row.split_once("  --at ")?.1.split(' ').next()).collect()
 }
 

@@ -121,7 +121,7 @@ async fn restore_takes_the_line_before_a_loss_only_if_its_target_serves_the_late
     };
 
     world.make::<EtcdRestore>("down", restore_into("http://127.0.0.1:1")).await;
-    wait_until_told(&world, "down", "prod has two lines of data").await;
+    wait_until_told(&world, "down", "prod has two open timelines").await;
     world.make::<EtcdRestore>("serving", restore_into(&cluster.endpoints())).await;
     let has_point = |restore: &EtcdRestore| {
         restore.status.as_ref().is_some_and(|status| status.revision.is_some())

@@ -106,6 +106,6 @@ async fn the_latest_backup_is_not_restored_unasked_if_etcd_had_restarted_empty()
         "confirm": "etcd",
     });
     world.make::<EtcdRestore>("back", spec).await;
-    let waiting = wait_until_told(&world, "back", "two lines of data").await;
+    let waiting = wait_until_told(&world, "back", "two open timelines").await;
     assert_eq!(waiting.status.unwrap().phase, Some(RestorePhase::Checking));
 }

@@ -111,7 +111,7 @@ fn data_that_was_rolled_back_is_neither_protection_nor_the_latest_point() {
 
     let status = Run::of(&mut command("status")).code_is(1);
     assert!(status.stdout.contains("backup_stale"), "{status}");
-    recover().code_is(5).stderr_has(&["two lines of data", "preceded a restore"]);
+    recover().code_is(5).stderr_has(&["two open timelines", "preceded a restore"]);
 
     scene.write_generation("current");
     back_up();

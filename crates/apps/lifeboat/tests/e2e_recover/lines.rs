@@ -1,4 +1,4 @@
-//! A recovery after etcd has started empty, when the repository has both lines of data.
+//! A recovery after etcd has started empty, when the repository has both timelines.
 
 use testbed::{Etcd, EtcdOnHosts, Run};
 
@@ -25,9 +25,9 @@ fn recovery_takes_the_line_that_the_cluster_is_not_serving() {
     let recover = |flag: &str| Run::of(&mut scene.recover("run", ["--backup", &repo, flag]));
 
     // Neither a healthy cluster nor one that is down shows which line is meant.
-    recover("--allow-healthy").code_is(5).stderr_has(&["prod has two lines of data"]);
+    recover("--allow-healthy").code_is(5).stderr_has(&["prod has two open timelines"]);
     scene.lose_all_members();
-    recover("--dry-run").code_is(5).stderr_has(&["prod has two lines of data"]);
+    recover("--dry-run").code_is(5).stderr_has(&["prod has two open timelines"]);
     for host in scene.hosts.iter() {
         host.ssh("systemctl start --no-block etcd");
     }

@@ -100,3 +100,44 @@ fn local_replacement_checks_the_start_and_resumes_with_a_password() {
     assert_eq!(cluster.client().try_etcdctl_at(2, ["get", "key"]).ok().stdout, "key\nkept\n");
     host.ssh("rmdir /empty && ! grep -r sesame ~/.local/state/lifeboat /var/lib/lifeboat/recover");
 }
+
+#[test]
+fn host_with_later_backups_does_not_join_a_recovery_from_older_ones() {
+    let hosts = Hosts::start(2);
+    let cluster = EtcdOnHosts::builder(Etcd::V3_6).start(&hosts);
+    let [first, second] = &hosts[..] else { panic!() };
+    for host in hosts.iter() {
+        install(host);
+        host.ssh("lifeboat init --yes --repo /var/backups/etcd --cluster prod");
+    }
+    first.ssh("systemctl stop lifeboat");
+    cluster.client().put("order", "kept");
+    second.ssh("lifeboat history mark order");
+    hosts.iter().for_each(|host| drop(host.ssh(WIPE)));
+
+    let recover = |lost: &Host| {
+        format!("lifeboat recover run --discover localhost --lost-hosts {} --yes", lost.address())
+    };
+    let is_done = |run: Run| assert!(matches!(run.code, Some(0 | 6)), "{run}");
+    second.ssh("systemctl stop lifeboat");
+    is_done(first.try_ssh(&recover(second)));
+    let url = cluster.client_url(0);
+    let refuse_to_join = || {
+        let join = second.try_ssh(&format!("lifeboat recover replace --endpoints {url} --yes"));
+        join.code_is(5).stderr_has(&["the repository has writes up to"]);
+    };
+    refuse_to_join();
+    // A backup of the recovered cluster does not close the timeline with the later writes.
+    is_done(second.try_ssh("lifeboat backup --wait 5m"));
+    refuse_to_join();
+    let status = second.try_ssh("lifeboat status").code_is(1);
+    assert!(status.stdout.contains("lacked this repository's last writes"), "{status}");
+
+    is_done(first.try_ssh("lifeboat recover rollback --yes"));
+    let question = second.try_ssh(&recover(first)).code_is(5).stderr;
+    let row = question.lines().find(|row| row.contains("ended when")).expect(&question);
+    let point = row.split_once("--at ").unwrap().1.split(' ').next().unwrap();
+    is_done(second.try_ssh(&format!("{} --at {point}", recover(first))));
+    assert_eq!(cluster.client().try_etcdctl_at(1, ["get", "order"]).ok().stdout, "order\nkept\n");
+    assert!(second.ssh("lifeboat status").stdout.starts_with("Protected"));
+}

@@ -117,7 +117,7 @@ fn all_history_is_shown_after_a_bucket_was_emptied_twice_and_lost_its_original_m
     for repo in [view, copy] {
         // The second etcd started empty, and each has writes of its own.
         let refusal = repo.run(["restore", "--data-dir", "unused", "--dry-run"]).code_is(5);
-        assert!(refusal.stderr.contains("two lines of data"), "{refusal}");
+        assert!(refusal.stderr.contains("two open timelines"), "{refusal}");
         let mut points = refusal.stderr.split_whitespace();
         assert_restores(&repo, points.find(|word| word.ends_with("@2")).unwrap(), 2);
         assert_restores(&repo, "revision:3", 3);

@@ -113,7 +113,7 @@ fn another_cluster_with_a_copied_config_file_neither_takes_the_slot_nor_prunes()
     }
     let restored = settings[1].path("restored");
     let restore = lifeboat().run(["restore", "--repo", repo, "--data-dir", text(&restored)]);
-    restore.code_is(5).stderr_has(&["two lines of data"]);
+    restore.code_is(5).stderr_has(&["two open timelines"]);
 
     let confirmed = lifeboat().run(["prune", "--repo", repo, "--first-after-reset", "latest"]).ok();
     let owner =

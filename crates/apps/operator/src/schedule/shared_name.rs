@@ -47,8 +47,9 @@ pub(super) fn find_confirmed_backup(
     let losses = catalog.losses(listing);
     let mut held = losses.list_held(Timestamp::now());
     let ends_loss = held.any(|loss| loss.after.time <= last.manifest.position());
-    let ends_shared_name =
-        listing.find_shared_name(None).is_some() && !listing.began_anew.contains(&last.id());
+    let is_shared = listing.find_shared_name(None).is_some()
+        || listing.find_possible_rehearsal(None, None).is_some();
+    let ends_shared_name = is_shared && !listing.began_anew.contains(&last.id());
     (ends_loss || ends_shared_name).then(|| last.id())
 }
 
@@ -90,7 +91,7 @@ pub(super) struct SharedName {
     is_concurrent: bool,
     /// The last backup that this schedule has taken.
     own: Option<BackupId>,
-    /// The lines of data, in one sentence.
+    /// The timelines, in one sentence.
     lines: Option<String>,
 }
 

@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 use snapshot::DigestRule;
 use source::{
     LineChoice, LoadedPoint, Notices, PlainSnapshot, ReadOptions, RepositoryPoint, ResolvedPoint,
-    RestoreRequest, Severity, SourceError,
+    RestoreIntent, RestoreRequest, Severity, SourceError,
 };
 use std::{
     fs::{self, File},
@@ -215,6 +215,7 @@ impl DataToBuild {
             target: target.transpose()?,
             bump: self.bump,
             is_like_etcdutl: false,
+            intent: RestoreIntent::default(),
         })
     }
 }

@@ -300,7 +300,7 @@ fn render_checks(checks: &[Check]) -> Markup {
     ui::card("Protection", html! {}, ui::table(&["Check", "Result", "Evidence", "Reason"], rows))
 }
 
-/// The table that `lifeboat status` prints, if there are several lines of data.
+/// The table that `lifeboat status` prints, if there are several open timelines.
 fn render_lines(lines: &[LineRow]) -> Markup {
     const HEADERS: [&str; 6] = ["Written by", "From", "Until", "Keys", "Point", "What happened"];
     let rows = html! {
@@ -315,5 +315,5 @@ fn render_lines(lines: &[LineRow]) -> Markup {
             }
         }
     };
-    html! { @if !lines.is_empty() { (ui::card("Lines of data", html! {}, ui::table(&HEADERS, rows))) } }
+    html! { @if !lines.is_empty() { (ui::card("Open timelines", html! {}, ui::table(&HEADERS, rows))) } }
 }

@@ -1,7 +1,9 @@
 //! One repository's share of a run: objects, then the manifest.
 
 use super::{
-    Source, TargetResult, TargetWriter, newest,
+    Source, TargetResult, TargetWriter,
+    history_end::differs_from_history,
+    newest,
     way::{self, TargetRun},
 };
 use crate::{
@@ -43,6 +45,9 @@ const COMMITS_MAX: u32 = 3;
 
 /// How long a backup waits for the addresses of the members.
 const DNS_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How long a backup waits for the last segment of history.
+const HISTORY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Files to include, as a tar without a name.
 #[derive(Debug)]
@@ -306,7 +311,16 @@ impl Delivery<'_, '_> {
         let catalog = self.writer.history.as_ref()?;
         let seen = catalog.find_position(manifest.etcd.cluster_id.as_deref()?)?;
         if seen.revision <= manifest.etcd.revision {
-            return Some(seen);
+            // A capture compares its cluster with history by itself.
+            if !matches!(manifest.source, manifest::Source::Live { .. }) || manifest.history_base {
+                return Some(seen);
+            }
+            let (timeline, snapshot) = (catalog.timeline(seen.timeline)?, self.way.reader.file());
+            let comparing =
+                differs_from_history(&self.writer.repository, timeline, manifest, snapshot);
+            let differs =
+                tokio::time::timeout(HISTORY_TIMEOUT, Box::pin(comparing)).await == Ok(Some(true));
+            return Some(HistoryPosition { differs, ..seen });
         }
         // The member may only have been slow, so the cluster must still lack that revision.
         let header = self.connect_to_source(manifest).await?.read_agreed_header().await.ok()?;

@@ -1,10 +1,11 @@
 //! Checks which earlier timelines a cluster continues, as after a lost volume is mounted again, or
 //! after a clone has superseded its timeline. Those have no writes that the cluster lacks.
 
-use super::resume::LiveState;
+use super::{recording::Divergence, resume::LiveState};
 use crate::{HistoryAccess, RecentWrites, WritesMatch};
 use repository::{
     history::{HistoryCatalog, TimelineHistory, TimelineId},
+    lineage::Relation,
     listing::Listing,
 };
 use std::time::Duration;
@@ -17,6 +18,29 @@ const TIMELINES_MAX: usize = 4;
 const PATIENCE: Duration = Duration::from_secs(5);
 
 impl LiveState {
+    /// An older image that gets no writes starts a timeline that the original also continues. But
+    /// only the original has the end of the timeline before, so it must not resume the copy's.
+    pub(super) async fn find_other_writer(
+        &self,
+        access: &HistoryAccess,
+        timeline: &TimelineHistory,
+        catalog: &HistoryCatalog,
+        listing: &Listing,
+    ) -> Option<Divergence> {
+        let start = &timeline.start;
+        if start.relation != Some(Relation::RolledBack) {
+            return None;
+        }
+        let theirs = start.continues.as_ref()?;
+        let own = Box::pin(self.list_continued(access, catalog, listing)).await;
+        let left = own.iter().find(|id| !theirs.contains(id))?;
+        let reason = format!(
+            "the cluster continues timeline {}, and timeline {} started with older data",
+            left.number, start.id.number
+        );
+        Some(reason.into())
+    }
+
     /// Omits the current timeline of the cluster's ID, which the cluster is known to have left.
     pub(super) async fn list_continued(
         &self,

@@ -84,6 +84,8 @@ pub(super) struct Recording<'c> {
     pub(super) timeline: TimelineId,
     pub(super) cluster_id: ClusterId,
     pub(super) began: Timestamp,
+    /// The last revision that was recorded before it began.
+    pub(super) resumed_after: Revision,
     /// The last revision that the recorder has.
     pub(super) last: watch::Sender<Revision>,
     /// Whether the watch has shown that the cluster has the recorded past, or cannot show it. Until
@@ -127,6 +129,7 @@ impl<'c> Recording<'c> {
             timeline: start.index.timeline,
             cluster_id: start.cluster_id,
             began: Timestamp::now(),
+            resumed_after: start.index.revisions().last,
             last: watch::Sender::new(start.index.revisions().last),
             is_joined: watch::Sender::new(start.index.fingerprint == 0),
             watched: RefCell::default(),

@@ -180,10 +180,13 @@ impl Capture<'_> {
                     }
                     (Some(timeline), _) => {
                         let base = timeline.bases(&listing).pop().map(|base| &base.manifest);
-                        match live
-                            .find_divergence(&access, timeline, base, &catalog, &listing)
-                            .await
-                        {
+                        let mut found =
+                            live.find_divergence(&access, timeline, base, &catalog, &listing).await;
+                        if found.is_none() {
+                            found =
+                                live.find_other_writer(&access, timeline, &catalog, &listing).await;
+                        }
+                        match found {
                             Some(reason) => reason,
                             None => {
                                 return self
@@ -214,7 +217,9 @@ impl Capture<'_> {
             return Ok(None);
         };
         let Some(timeline) = catalog.timeline_of_cluster(&id) else { return Ok(None) };
-        if catalog.shared.contains(&timeline.start.id) {
+        // Only the earlier timelines show whether a copy has started this one.
+        let may_be_copy = timeline.start.relation == Some(Relation::RolledBack);
+        if may_be_copy || catalog.shared.contains(&timeline.start.id) {
             return Ok(None);
         }
         let listing = repository.backups(cluster).await?;
@@ -384,13 +389,14 @@ impl LiveState {
             is_after_end
                 && backup.etcd.cluster_id.as_deref() == cluster_id
                 && backup.etcd.doubt.is_none()
-                && relate(&recorded, &Observation::of(backup), None).0 == Relation::RolledBack
+                && (backup.is_behind_history()
+                    || relate(&recorded, &Observation::of(backup), None).0 == Relation::RolledBack)
         });
         let fallen = later.max_by_key(|backup| backup.position())?;
         (self.has_state_of(fallen).await != Some(false)).then(|| {
             Divergence::rolled_back(format!(
-                "the cluster's revision went back from {} to {} in backup {}",
-                end.revisions.last, fallen.etcd.revision, fallen.id
+                "the cluster went back: backup {} lacks the recorded revision {}",
+                fallen.id, end.revisions.last
             ))
         })
     }

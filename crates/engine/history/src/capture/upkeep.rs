@@ -14,7 +14,7 @@ use backup::Source;
 use futures::{FutureExt, future::select};
 use jiff::Timestamp;
 use repository::{
-    RepositoryError,
+    BackupId, RepositoryError,
     history::{
         HistoryCatalog, HistoryStatus, HistorySurvey, HistorySurveyor, RevisionRange, SegmentName,
         SurveyDetail, TimelineHistory, TimelineStart,
@@ -48,6 +48,7 @@ enum BaseNeed {
     Cluster,
     Keys,
     Resumed,
+    Foreign,
     Age,
 }
 
@@ -63,6 +64,7 @@ impl BaseNeed {
             Self::Resumed => {
                 "the cluster returned to this timeline after a backup of another timeline"
             }
+            Self::Foreign => "the last backup is of a copy of the cluster",
             Self::Age => "the previous base was too old",
         }
     }
@@ -77,6 +79,8 @@ struct UpkeepState<'j> {
     has_made_base: bool,
     /// The segments that were last found to be of one cluster.
     compared: Vec<SegmentName>,
+    /// The last backup that history does not contradict.
+    confirmed: Option<BackupId>,
     /// A backup slot that was awaited. It is valid for the next round only.
     slot: Option<SemaphorePermit<'j>>,
 }
@@ -202,7 +206,12 @@ impl<'c> Recording<'c> {
             self.end(RecordingEnd::Interrupted);
             return None;
         }
-        if let Some(need) = self.find_base_need(timeline, survey.listing) {
+        let stored = (timeline, survey.listing);
+        let noting = self.note_machine(&access, &survey.catalog, stored);
+        capture.report(CaptureActivity::List, self.unless_ended(Box::pin(noting)).await?);
+        let checking = self.follows_foreign_backup(&access, stored, &mut state.confirmed);
+        let foreign = self.unless_ended(Box::pin(checking)).await?.then_some(BaseNeed::Foreign);
+        if let Some(need) = self.find_base_need(timeline, survey.listing).or(foreign) {
             if was_backup_pending || self.is_backup_pending() {
                 return Some(NextRound::AfterBackup);
             }

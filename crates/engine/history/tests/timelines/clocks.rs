@@ -43,7 +43,7 @@ async fn backup_within_history_is_no_second_line() {
         scene.record(timeline, 50..100, 105).await;
         let choice = scene.choose("latest").await;
         assert_eq!(choice.revision, 110, "{skew}: {choice:?}");
-        assert!(!choice.warnings.contains("lines of data"), "{skew}: {choice:?}");
+        assert!(!choice.warnings.contains("open timelines"), "{skew}: {choice:?}");
     }
 }
 
@@ -56,7 +56,7 @@ async fn backup_after_a_restore_is_the_latest_point() {
         scene.back_up_skewed("a", (60, skew), BUMP).await;
         let choice = scene.choose("latest").await;
         assert_eq!(choice.revision, BUMP, "{skew}: {choice:?}");
-        assert!(!choice.warnings.contains("lines of data"), "{skew}: {choice:?}");
+        assert!(!choice.warnings.contains("open timelines"), "{skew}: {choice:?}");
     }
 }
 
@@ -68,7 +68,7 @@ async fn backup_behind_history_is_a_second_line() {
         scene.record(timeline, 0..50, 100).await;
         scene.back_up_skewed("a", (60, skew), 103).await;
         let choice = scene.choose("latest").await;
-        assert!(choice.warnings.contains("two lines of data"), "{skew}: {choice:?}");
+        assert!(choice.warnings.contains("two open timelines"), "{skew}: {choice:?}");
     }
 }
 

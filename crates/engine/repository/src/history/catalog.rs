@@ -2,7 +2,7 @@
 
 use super::{
     BLOCK_BYTES_MAX, Block, BlockError, DatedRevision, Mark, RevisionRange, SegmentName, Standing,
-    TimelineId, TimelineStart, names::HistoryNames, read_blocks, shared::parse_note,
+    TimelineId, TimelineStart, WriterChange, names::HistoryNames, read_blocks, shared::parse_note,
     succession::sort_by_last_live,
 };
 use crate::{
@@ -35,6 +35,8 @@ pub struct HistoryCatalog {
     pub undescribed: Vec<TimelineId>,
     /// Timelines that were found to have data from two clusters.
     pub shared: Vec<TimelineId>,
+    /// Where another machine has continued a timeline, in order.
+    pub writers: Vec<WriterChange>,
     /// The number that the next timeline gets.
     pub next_number: u32,
 }
@@ -291,6 +293,8 @@ impl HistoryCatalog {
             timeline.segments = names.segments;
         }
         self.shared = names.others.iter().filter_map(|it| parse_note(&it.path)).collect();
+        self.writers = names.others.iter().filter_map(|it| WriterChange::parse(&it.path)).collect();
+        self.writers.sort();
         sort_by_last_live(&mut self.timelines, Timestamp::now());
         self
     }
@@ -386,9 +390,14 @@ impl Repository {
         });
         let marks = marks.into_iter().filter_map(|(name, mark)| Some((name.parse().ok()?, mark)));
         let (timelines, marks) = (timelines.collect(), marks.collect());
-        let shared = Vec::new();
-        let catalog =
-            HistoryCatalog { timelines, marks, unreadable, undescribed, shared, next_number };
+        let catalog = HistoryCatalog {
+            timelines,
+            marks,
+            unreadable,
+            undescribed,
+            next_number,
+            ..HistoryCatalog::default()
+        };
         Ok(catalog.with_names(names))
     }
 

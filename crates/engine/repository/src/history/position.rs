@@ -15,6 +15,9 @@ pub struct HistoryPosition {
     pub revision: Revision,
     /// The latest time in any timeline, by the clock of its capture.
     pub until: Timestamp,
+    /// Whether the backup has other changes at that revision.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub differs: bool,
 }
 
 impl HistoryCatalog {
@@ -25,6 +28,7 @@ impl HistoryCatalog {
             timeline: own.start.id,
             revision: own.last_segment().map(|last| last.revisions.last).unwrap_or_default(),
             until: self.timelines.iter().map(TimelineHistory::last_live).max()?,
+            differs: false,
         })
     }
 }
@@ -35,8 +39,8 @@ impl Manifest {
         self.history.map_or(self.started, |seen| seen.until.max(self.started))
     }
 
-    /// Whether the cluster lacked a revision that its timeline already had.
+    /// Whether the cluster lacked a change that its timeline already had.
     pub fn is_behind_history(&self) -> bool {
-        self.history.is_some_and(|seen| self.etcd.revision < seen.revision)
+        self.history.is_some_and(|seen| seen.differs || self.etcd.revision < seen.revision)
     }
 }

@@ -25,12 +25,14 @@ pub(super) fn find_loss(
     listing: &Listing,
 ) -> Option<Loss> {
     let before = BackupSummary::of(&end.last_base().manifest);
-    let after = BackupSummary::of(find_first_elsewhere(end, listing)?);
+    let first = find_first_elsewhere(end, listing)?;
+    let after = BackupSummary::of(first);
     let mut starts = catalog.timelines.iter().map(|timeline| &timeline.start);
     let successor = starts.find(|start| Some(start.id.began) == end.timeline.superseded);
     let relation = successor.and_then(|start| start.relation);
     let evidence = match relation {
         _ if after.revision < end.revisions.last => Evidence::Revision,
+        _ if first.is_behind_history() => Evidence::History,
         Some(Relation::RolledBack | Relation::AnotherCluster) => Evidence::History,
         _ => return None,
     };
@@ -130,6 +132,6 @@ fn is_confirmed(loss: &Loss, end: &Stretch<'_>, listing: &Listing) -> bool {
             && !placed.is_some_and(|backup| end.outlives(backup))
     };
     let follows_history = listing.has_confirmed(end.recorded_until().unwrap_or(end.until()))
-        && listing.find_confirmed_position() > Some(loss.before.time);
+        && listing.lineage.confirmed > Some(loss.before.time);
     follows_history || listing.began_anew.iter().chain(&listing.confirmed_alone).any(names_loss)
 }

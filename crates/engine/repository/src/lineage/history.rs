@@ -3,7 +3,7 @@
 
 use super::{
     BackupSummary, Evidence, HistoryEnd, KeyCounts, Loss, LossKind, Losses, abandoned,
-    relation::is_loopback,
+    relation::is_loopback, unasked,
 };
 use crate::{
     history::{HistoryCatalog, Stretch, TimelineId},
@@ -56,10 +56,13 @@ pub(crate) fn find_losses(
         abandoned::find_loss(end, stretches, catalog, listing)
             .or_else(|| abandoned::find_loss_by_return(end, listing))
     }));
+    let is_new = |loss: &Loss| all.iter().all(|known| known.after.backup != loss.after.backup);
+    let unasked = unasked::find_loss(stretches, listing).filter(is_new);
+    all.extend(unasked);
     all.extend(deletions);
     // A timeline that cannot be read may be the only one that shows a loss.
     if !catalog.unreadable.is_empty() {
-        let settled = listing.find_confirmed_position().max(listing.lineage.recovered);
+        let settled = listing.lineage.confirmed.max(listing.lineage.recovered);
         let mut pinned = listing.pins.list_losses();
         pinned.retain(|loss| {
             settled < Some(loss.after.time)

@@ -1,6 +1,6 @@
 //! Holds the points before losses with ordinary pins and marks, which every release respects.
 
-use super::{Loss, Losses, history::HOLD_PREFIX, name_loss_mark};
+use super::{Loss, Losses, MovedCluster, history::HOLD_PREFIX, name_loss_mark};
 use crate::{
     ClusterName, Manifest, Repository, RepositoryError,
     history::{HistoryCatalog, Mark},
@@ -10,6 +10,11 @@ use crate::{
 use jiff::Timestamp;
 
 const NOTE: &str = "kept because of a data loss; see `lifeboat status`";
+
+/// The start of the names that hold the original of a moved cluster. Release 1.2 would remove
+/// them if they had the prefix of losses.
+const ORIGINAL_PREFIX: &str = "lifeboat-original-";
+const ORIGINAL_NOTE: &str = "kept because later backups may be of a copy; see `lifeboat status`";
 
 /// The changes that make the stored pins and marks match the losses.
 #[derive(Debug, Default)]
@@ -31,13 +36,23 @@ impl Holds {
         now: Timestamp,
     ) -> Self {
         let losses = catalog.losses(listing);
-        let pins = list_pins(listing, losses.list_held(now), now);
+        let mut pins = list_pins(listing, losses.list_held(now), now);
         let ends = losses.list_held(now).filter_map(|loss| loss.history);
-        let marks: Vec<_> = ends
+        let mut marks: Vec<_> = ends
             .map(|it| {
                 (name_loss_mark(it.timeline, it.revision), Mark::new(it.timeline, it.revision, now))
             })
             .collect();
+        if let Some(MovedCluster { original, .. }) = listing.find_open_move(None) {
+            let name: PinName =
+                format!("{ORIGINAL_PREFIX}{original}").parse().expect("it is a valid name");
+            let (note, by) = (ORIGINAL_NOTE.to_owned(), "lifeboat".to_owned());
+            pins.push((name.clone(), Pin::new(original, Some(note), Some(by), now)));
+            let stretches = catalog.list_stretches(listing);
+            if let Some(end) = stretches.iter().rfind(|stretch| stretch.has_base(original)) {
+                marks.push((name, Mark::new(end.timeline.start.id, end.revisions.last, now)));
+            }
+        }
         // An object that cannot be read at present may be the one that shows a loss.
         let may_release = catalog.unreadable.is_empty()
             && listing.unreadable.iter().all(|backup| backup.error.is_damage());
@@ -85,7 +100,7 @@ fn replace_own<T: Clone>(
 ) -> (Vec<(PinName, T)>, Vec<PinName>) {
     let is_released = |(name, _): &mut (PinName, T)| {
         may_release
-            && name.to_string().starts_with(HOLD_PREFIX)
+            && [HOLD_PREFIX, ORIGINAL_PREFIX].iter().any(|it| name.to_string().starts_with(it))
             && wanted.iter().all(|(wanted, _)| wanted != name)
     };
     let removed = stored.extract_if(.., is_released).map(|(name, _)| name).collect();

@@ -1,4 +1,4 @@
-//! The lines of data that `latest` could mean.
+//! The timelines that `latest` could mean.
 //!
 //! A line is a candidate until a recovery or a confirmation ends it: the current one, the one before
 //! each open loss, the one that a rollback has put back, and each that
@@ -6,7 +6,7 @@
 
 use super::{
     Evidence, Loss, LossKind, Losses, Observation, Relation, loss::name_point, relate,
-    sharing::Step,
+    sharing::Step, takeover,
 };
 use crate::{
     BackupId, ClusterName,
@@ -17,7 +17,7 @@ use jiff::Timestamp;
 use std::{cmp::Reverse, net::IpAddr};
 use units::Revision;
 
-/// What happened to a line of data.
+/// What happened to a timeline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LineKind {
     /// It ended with a loss.
@@ -38,7 +38,7 @@ pub enum LineKind {
     SharedHistory,
 }
 
-/// The last restorable point of a line of data.
+/// The last restorable point of a timeline.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DataLine {
     /// Its last usable backup.
@@ -105,6 +105,12 @@ impl HistoryCatalog {
             lines.extend(search.find_end_before(loss).map(|line| DataLine { is_original, ..line }));
         }
         let current = search.find_end(listing.lineage.steps.last()?);
+        if lines.is_empty()
+            && let Some((current, host)) = current.as_ref().zip(host)
+            && let Some(both) = takeover::split(current, host, (self, listing), stretches)
+        {
+            return SeveralLines::new(listing, both.into(), now);
+        }
         let last_loss =
             open.last().filter(|loss| listing.lineage.recovered < Some(loss.after.time));
         lines.extend(current.map(|line| match last_loss.filter(|_| rivals.is_empty()) {

@@ -262,6 +262,9 @@ impl fmt::Display for Loss {
             (Evidence::KubernetesUid, _) => "it has another Kubernetes cluster".into(),
             (Evidence::ClusterId, _) => "it has another cluster ID".into(),
             (Evidence::RaftIndex, _) => "its raft log does not continue the earlier one".into(),
+            (Evidence::RestoreOrigin, _) => {
+                "a recovery on another host lacked this repository's last writes".into()
+            }
             (Evidence::Host, _) => "it is on another host".into(),
             _ => "its keys do not match the earlier ones".into(),
         };

@@ -27,6 +27,12 @@ pub struct DataProfile {
     /// The last restore by Lifeboat that the data has been through.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restore: Option<RestoreOrigin>,
+    /// Whether that restore is known to replace the original cluster, instead of being a copy.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub replaces_original: bool,
+    /// Whether it was meant to have all writes, but not all hosts were asked for their backups.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub assumes_latest: bool,
     /// The raft index of the last entry that the database has applied.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub raft_index: Option<u64>,
@@ -120,6 +126,8 @@ impl ProfileSampler {
             lengths: all.map(|stamp| format!("{:x}", stamp.value_length)).collect(),
             leased_keys: self.leased_keys,
             restore,
+            replaces_original: false,
+            assumes_latest: false,
             raft_index,
             oldest: join(self.oldest.iter().map(ToString::to_string).collect()),
             spread: join(self.spread.iter().map(|(_, stamp)| stamp.to_string()).collect()),

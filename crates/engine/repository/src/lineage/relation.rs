@@ -291,7 +291,8 @@ fn overlap(first: &[&str], second: &[&str]) -> Option<bool> {
     (!first.is_empty() && !second.is_empty()).then(|| first.iter().any(|it| second.contains(it)))
 }
 
-pub(super) fn is_loopback(url: &str) -> bool {
+/// Whether the URL leads to the machine that uses it.
+pub fn is_loopback(url: &str) -> bool {
     let address = url.split_once("://").map_or(url, |(_, address)| address);
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
     url.starts_with("unix")

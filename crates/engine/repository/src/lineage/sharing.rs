@@ -4,12 +4,8 @@
 //! original. It is detected when the original continues at other addresses than the copy, or when
 //! both lines alternate. That lasts until a recovery or a confirmation ends one of them.
 
-use super::{Lineage, Loss, LossKind, Losses, Observation};
-use crate::{
-    BackupId, Manifest,
-    history::Stretch,
-    listing::{Listing, is_local},
-};
+use super::{Lineage, Loss, LossKind, Losses, Observation, RestoreOrigin};
+use crate::{BackupId, Manifest, history::Stretch, listing::Listing};
 use advice::{Advice, advise};
 use jiff::{SignedDuration, Timestamp};
 use std::{
@@ -46,7 +42,7 @@ pub(crate) struct Step {
     pub(super) started: Timestamp,
     /// The time in the backup's name, or the end of history.
     named: Timestamp,
-    position: Timestamp,
+    pub(super) position: Timestamp,
     history_time: Timestamp,
     previous: Option<BackupId>,
     /// The index of the line's first step.
@@ -54,8 +50,12 @@ pub(crate) struct Step {
     cluster: usize,
     peer_urls: Vec<String>,
     loopback_host: Option<String>,
-    is_live: bool,
+    pub(super) is_live: bool,
     is_history_base: bool,
+    /// See [`LineageRecord::original`](super::LineageRecord::original).
+    pub(super) original: Option<BackupId>,
+    /// The last restore of its data, if that has replaced the original cluster.
+    pub(super) recovery: Option<RestoreOrigin>,
     /// Whether the user has rolled back the restore that started its line.
     pub(super) is_given_up: bool,
     start: Start,
@@ -69,6 +69,7 @@ impl Step {
         start: Start,
     ) -> Self {
         let seen = Observation::of(backup);
+        let recovered = seen.profile.filter(|profile| profile.replaces_original);
         Self {
             id: backup.id,
             started: backup.started,
@@ -82,6 +83,8 @@ impl Step {
             loopback_host: seen.find_loopback_host().map(str::to_owned),
             is_live: backup.is_of_live_cluster(),
             is_history_base: backup.is_history_base(),
+            original: backup.lineage.as_ref().and_then(|record| record.original),
+            recovery: recovered.and_then(|profile| profile.restore),
             is_given_up: false,
             start,
         }
@@ -91,11 +94,11 @@ impl Step {
         matches!(self.start, Start::Restored { .. })
     }
 
-    fn has_moved(&self) -> bool {
+    pub(super) fn has_moved(&self) -> bool {
         self.start == Start::Restored { has_moved: true }
     }
 
-    fn is_elsewhere(&self, other: &Self) -> bool {
+    pub(super) fn is_elsewhere(&self, other: &Self) -> bool {
         let [own, other] = [self, other].map(|step| Observation {
             peer_urls: step.peer_urls.iter().map(String::as_str).collect(),
             host: step.loopback_host.as_deref(),
@@ -105,7 +108,7 @@ impl Step {
     }
 
     /// Counts from the backup before this one, so that it holds between two runs of any schedule.
-    fn closely_follows(&self, earlier: &Self) -> bool {
+    pub(super) fn closely_follows(&self, earlier: &Self) -> bool {
         let previous = self.previous.map_or(self.started, BackupId::started);
         previous.min(self.started).duration_since(earlier.started) < IN_USE_FOR
     }
@@ -143,30 +146,6 @@ impl SharedName {
 impl fmt::Display for SharedName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "backups {} and {} come from different clusters", self.other, self.latest)
-    }
-}
-
-/// A restore at other addresses. Only the original's next backup can show that it was a
-/// rehearsal.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct MovedCluster {
-    /// The last backup at the earlier addresses.
-    pub original: BackupId,
-    /// The first backup at the new ones.
-    pub first: BackupId,
-    /// Whether the original may still be in use, judging by the time of its last backup.
-    pub is_recent: bool,
-}
-
-impl fmt::Display for MovedCluster {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "the backups since {:.0} are of a copy that was restored at other addresses; if that \
-             is a rehearsal, the original's last backup is {}",
-            self.first.started(),
-            self.original
-        )
     }
 }
 
@@ -299,38 +278,6 @@ impl Listing {
         (!shared.is_concurrent || !covered.all(is_alternation)).then_some(loss)
     }
 
-    /// Finds a move that may be a rehearsal: the copy lacks data of the original's last backup, or
-    /// this machine, whose name is `host`, has backed up the original.
-    pub fn find_possible_rehearsal(
-        &self,
-        host: Option<&str>,
-        adopted: Option<Timestamp>,
-    ) -> Option<MovedCluster> {
-        let moved = self.find_moved_cluster(adopted)?;
-        let (original, first) =
-            (&self.get(moved.original)?.manifest, &self.get(moved.first)?.manifest);
-        let restore = first.etcd.profile.as_ref().and_then(|profile| profile.restore);
-        let manifests = self.backups.iter().map(|backup| &backup.manifest);
-        let own = manifests.filter(|it| host.is_some() && it.host.as_deref() == host);
-        let own = own.filter(|backup| backup.host_address.is_none_or(is_local));
-        let is_possible = restore.is_some_and(|it| it.from < original.etcd.revision)
-            || own.map(Manifest::position).any(|time| time < first.position());
-        is_possible.then_some(moved)
-    }
-
-    /// Finds a restore at other addresses that the latest backup follows.
-    pub fn find_moved_cluster(&self, adopted: Option<Timestamp>) -> Option<MovedCluster> {
-        let steps = self.list_compared(adopted);
-        let latest = steps.last()?;
-        let at = steps.iter().rposition(|step| step.line != latest.line)?;
-        let (original, first) = (steps[at], steps[at + 1]);
-        let is_lost = |loss: &Loss| loss.after.time <= first.position && loss.restored.is_some();
-        let is_recovery = self.lineage.losses.0.iter().any(is_lost);
-        let is_recent = latest.closely_follows(original);
-        let moved = MovedCluster { original: original.id, first: first.id, is_recent };
-        (first.has_moved() && !is_recovery).then_some(moved)
-    }
-
     /// If the most recent data is that of a restore that was rolled back, finds the last step of
     /// the data that is back.
     pub(super) fn find_returned(&self, stretches: &[Stretch<'_>]) -> Option<&Step> {
@@ -351,13 +298,13 @@ impl Listing {
         evidence.into_iter().collect()
     }
 
-    fn list_compared(&self, adopted: Option<Timestamp>) -> Vec<&Step> {
+    pub(super) fn list_compared(&self, adopted: Option<Timestamp>) -> Vec<&Step> {
         let is_compared = self.is_compared(adopted);
         self.lineage.steps.iter().filter(|step| step.is_live && is_compared(step)).collect()
     }
 
     fn is_compared(&self, adopted: Option<Timestamp>) -> impl Fn(&Step) -> bool {
-        let confirmed = self.find_confirmed_position();
+        let confirmed = self.lineage.confirmed;
         move |step| Some(step.named) > adopted && Some(step.position) >= confirmed
     }
 }

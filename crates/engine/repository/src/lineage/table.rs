@@ -1,4 +1,4 @@
-//! The one sentence and the one table in which every front end reports several lines of data.
+//! The one sentence and the one table in which every front end reports several open timelines.
 
 use super::{DataLine, LineKind, SeveralLines};
 use jiff::Timestamp;
@@ -6,7 +6,7 @@ use serde::Serialize;
 use std::fmt;
 use units::ago;
 
-/// A line of data as it is shown.
+/// A timeline as it is shown.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct LineRow {
     /// The host's name and address.
@@ -25,8 +25,8 @@ pub struct LineRow {
 
 fn write_headline(cluster: &str, lines: usize) -> String {
     match lines {
-        ..=2 => format!("{cluster} has two lines of data"),
-        count => format!("{cluster} has {count} lines of data"),
+        ..=2 => format!("{cluster} has two open timelines"),
+        count => format!("{cluster} has {count} open timelines"),
     }
 }
 
@@ -88,7 +88,7 @@ impl DataLine {
                 LineKind::RolledBack => "started with a restore that was rolled back".to_owned(),
                 LineKind::Returned => "preceded a restore that was rolled back".to_owned(),
                 LineKind::Branch => "started as a copy at a new address".to_owned(),
-                LineKind::Parallel => "was in use next to another line".to_owned(),
+                LineKind::Parallel => "was in use next to another timeline".to_owned(),
                 LineKind::SharedHistory => "history that two clusters wrote".to_owned(),
             },
         }

@@ -1,5 +1,6 @@
 //! Manifests without a sample, as earlier releases write them. `writers` has those with one.
 
+mod moves;
 mod selection;
 mod writers;
 

@@ -80,7 +80,8 @@ impl<'a> Tracer<'a> {
 
     pub(super) fn finish(self) -> Lineage {
         let LineageState { losses, recovered, .. } = self.state;
-        Lineage { losses, recovered, ..self.lineage }
+        let confirmed = self.confirmed.iter().map(|(_, position)| *position).max();
+        Lineage { losses, recovered, confirmed, ..self.lineage }
     }
 
     /// Judges the next backup. Returns `None` if it does not show the cluster's current state.

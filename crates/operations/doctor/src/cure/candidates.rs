@@ -144,7 +144,7 @@ impl Observations {
             let (title, steps) = ("a backup".to_owned(), vec![Step::manual(text)]);
             return Candidate { title, steps, ..Candidate::default() };
         } else if crate::backups::has_several_losses(self) {
-            obstacle = Some("it first asks which of several lines of data you want".to_owned());
+            obstacle = Some("it first asks which of several open timelines you want".to_owned());
         }
         let text = match point {
             Some(_) => "restore the last point before the loss",

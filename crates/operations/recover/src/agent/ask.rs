@@ -1,6 +1,9 @@
 //! The half of the agent that runs on a host: it asks the member there, and looks at its data if it is not healthy.
 
-use super::{AgentAnswer, AgentQuestion, MembershipChange, WriteProbe, process::may_be_serving};
+use super::{
+    AgentAnswer, AgentQuestion, MembershipChange, WriteProbe, origin::read_origin,
+    process::may_be_serving,
+};
 use crate::{
     evidence::DataEvidence, replace::find_added_member, rescue::DataDirContents,
     set_aside::SetAsideData,
@@ -105,6 +108,9 @@ impl AgentQuestion {
         }
         if let Some(revision) = self.compare_at {
             answer.data_hash = hash_data(&connection, revision).await.map_err(in_one_line)?;
+        }
+        if let Some(directory) = &self.origin_via {
+            answer.origin = read_origin(&connection, directory).await?;
         }
         match &self.probe {
             Some(WriteProbe::Put { key, value }) => {

@@ -4,14 +4,16 @@ use super::{
     BackupSource, OperationEvent, Outcome, Recovery, RecoveryError, RecoveryFrontend, wait,
 };
 use crate::{
-    BuiltData, ChosenBackup, RecoveryPlan, RecoveryRun, RunError, StepInputs, VerifiedCluster,
-    build_member_data, describe_built_data,
+    BuiltData, ChosenBackup, Original, RecoveryPlan, RecoveryRun, RunError, StepInputs,
+    VerifiedCluster, build_member_data, describe_built_data,
 };
+use advice::OnLoss;
 use codec::Identities;
 use futures::FutureExt;
 use history::HistoryAccess;
 use jiff::Timestamp;
 use snapshot::DigestRule;
+use source::RestoreIntent;
 use std::time::Instant;
 
 impl<F: RecoveryFrontend> Recovery<'_, F> {
@@ -87,12 +89,26 @@ impl<F: RecoveryFrontend> Recovery<'_, F> {
         let progress = frontend.watch_build();
         let hash = wait(frontend, fleet.find_transfer_hash(&plan.agent))?;
         let is_interrupted = || frontend.is_interrupted();
+        let (intent, folder) = (self.describe_intent(plan), journal.build_dir());
         let built =
-            build_member_data(plan, point, &journal.build_dir(), hash, progress, &is_interrupted)?;
+            build_member_data(plan, point, intent, &folder, hash, progress, &is_interrupted)?;
         built.store(journal)?;
         journal.record_preparation("build", started.elapsed());
         self.remark(&describe_built_data(&built));
         Ok(built)
+    }
+
+    fn describe_intent(&self, plan: &RecoveryPlan) -> RestoreIntent {
+        let gives_up_writes = self.options.allows_healthy
+            || plan.backup.precedes_loss
+            || self.frontend.reader().on_loss == OnLoss::Accept;
+        RestoreIntent {
+            replaces_original: self.options.original == Some(Original::Lost)
+                || plan.continues_backups(),
+            assumes_latest: plan.wants_latest()
+                && !gives_up_writes
+                && !plan.absent_hosts.is_empty(),
+        }
     }
 
     /// Fetches the member's data to this machine.

@@ -70,7 +70,7 @@ impl Proposed {
     }
 }
 
-/// The lines of data, if the point was chosen on the assumption that the cluster serves the later one.
+/// The timelines, if the point was chosen on the assumption that the cluster serves the later one.
 fn find_outage(source: Option<&BackupSource>) -> Option<&SeveralLines> {
     source?.point.in_repository()?.outage.as_deref()
 }

@@ -2,15 +2,16 @@
 
 use super::{PlanRequest, Review, host_repositories::read_host_repositories, replacement};
 use crate::{
-    AgentProgram, ChosenBackup, ClusterSurvey, DataDirContents, DiscoveredCluster, DistantSource,
-    Fleet, LeftOut, MemberReplacement, PeerHints, RecoveryRun, RunError, RunHolder, RunStore,
+    AgentProgram, AgentQuestion, ChosenBackup, ClusterSurvey, DataDirContents, DiscoveredCluster,
+    DistantSource, Fleet, LeftOut, MemberReplacement, PeerHints, RecoveryRun, RunError, RunHolder,
+    RunStore,
     kubernetes::{HostKubeconfigs, find_kubeconfigs},
     left_out::PeerSearch,
 };
 use etcd_schema::MemberId;
 use futures::TryFutureExt;
 use hosts::discover::StartRisks;
-use repository::lineage::{DataLine, RestoreOrigin};
+use repository::lineage::{DataLine, RestoreOrigin, is_bump};
 use std::collections::{BTreeMap, BTreeSet};
 use units::Revision;
 
@@ -41,10 +42,12 @@ pub struct PlanFacts {
     pub(super) serving_elsewhere: BTreeSet<MemberId>,
     /// Whether the member to replace may have writes that the others lack.
     pub(super) has_own_writes: bool,
-    /// See [`PeerHints::stored_revision`].
-    pub(super) stored_revision: Option<Revision>,
-    /// See [`PeerHints::list_origins`].
-    pub(super) origins: BTreeMap<String, RestoreOrigin>,
+    /// See [`PeerHints::list_stored_revisions`].
+    pub(super) stored_revisions: Vec<Revision>,
+    /// The point that the other members were restored from.
+    pub(super) origin: Option<RestoreOrigin>,
+    /// Why that point is needed, but unknown.
+    pub(super) origin_error: Option<String>,
 }
 
 impl PlanFacts {
@@ -62,7 +65,7 @@ impl PlanFacts {
         Ok(Self { cluster, backup, holder, survey, agent, left_out, ..Self::default() })
     }
 
-    /// Whether a member that accepts writes is serving this line of data.
+    /// Whether a member that accepts writes is serving this timeline.
     pub fn sees_serving(&self, line: &DataLine) -> bool {
         let mut healthy = self.survey.answers.iter().filter(|(_, answer)| answer.healthy);
         healthy.any(|(_, answer)| {
@@ -142,13 +145,35 @@ impl PlanFacts {
         let trusts_callers = is_safe && hints.is_some();
         let hosts = PeerSearch { fleet, agent, setups, trusts_callers }.ask(&[]).await?;
         if let Some(hints) = hints {
-            self.stored_revision = hints.stored_revision(host);
-            self.origins = hints.list_origins();
+            self.stored_revisions = hints.list_stored_revisions(host);
             self.peers = hints.find_peers(fleet, agent, &hosts[0].1.lists).await?;
             fleet.set_peers(&self.peers);
         }
         self.start_risks.extend(hosts.into_iter().map(|(label, it)| (label, it.start_risks)));
-        self.query_cluster(member, fleet).await
+        self.query_cluster(member, fleet).await?;
+        match hints {
+            Some(hints) => self.find_origin(hints, fleet).await,
+            None => Ok(()),
+        }
+    }
+
+    /// A host with its own repository has no backup of a cluster that was recovered on another one.
+    /// Only that cluster's database then shows which revision was restored.
+    async fn find_origin(&mut self, hints: &PeerHints, fleet: &Fleet) -> Result<(), RunError> {
+        let [(_, own), others @ ..] = &self.survey.answers[..] else { return Ok(()) };
+        let Some((through, cluster)) = others.iter().find(|(_, answer)| answer.healthy) else {
+            return Ok(());
+        };
+        self.origin = hints.find_origin(cluster.cluster_id);
+        let known = self.stored_revisions.iter().chain(&own.disk_revision);
+        let mut known = known.filter(|revision| **revision > Revision::FIRST);
+        if self.origin.is_none() && known.any(|revision| is_bump(*revision, cluster.revision)) {
+            let origin_via = Some(fleet.hosts()[0].data_dir.clone());
+            let question = AgentQuestion { origin_via, ..AgentQuestion::default() };
+            let answer = fleet.ask_member(&self.agent, through, question).await?;
+            (self.origin, self.origin_error) = (answer.origin, answer.error);
+        }
+        Ok(())
     }
 
     async fn query_cluster(&mut self, member: &str, fleet: &Fleet) -> Result<(), RunError> {

@@ -43,22 +43,20 @@ fn check_found_cluster(found: &MemberReplacement, facts: &PlanFacts) -> Result<(
         return Ok(());
     }
     let revision = others.iter().map(|(_, it)| it.revision).max().unwrap_or_default();
-    let (known, holder) = [
-        (committed_revision(own), format!("{member}'s data")),
-        (facts.stored_revision.unwrap_or_default(), "a backup".to_owned()),
-    ]
-    .into_iter()
-    .max()
-    .unwrap_or_default();
-    if known > revision {
+    let mut sources = vec![(committed_revision(own), format!("{member}'s data"))];
+    sources.extend(facts.stored_revisions.iter().map(|at| (*at, "the repository".to_owned())));
+    if let Some((known, holder)) = sources.iter().filter(|(at, _)| *at > revision).max().cloned() {
         return Err(ReplaceError::Behind { revision, holder, known });
     }
+    if let Some(why) = facts.origin_error.clone() {
+        return Err(ReplaceError::UnknownOrigin { why });
+    }
     // The revision bump of a recovery hides the writes after its point.
-    let (origin, own_revision) =
-        (facts.origins.get(&found.cluster_id.to_string()), committed_revision(own));
-    if let Some(origin) = origin.filter(|it| it.from < own_revision && own_revision < it.to) {
-        let member = member.clone();
-        return Err(ReplaceError::LaterWrites { member, restored: origin.from, own: own_revision });
+    if let Some(origin) = facts.origin {
+        let later = sources.into_iter().filter(|(at, _)| origin.from < *at && *at < origin.to);
+        if let Some((known, holder)) = later.max() {
+            return Err(ReplaceError::LaterWrites { holder, restored: origin.from, known });
+        }
     }
     match own.healthy && own.members.len() > 1 {
         true => Err(ReplaceError::OtherCluster { member: member.clone() }),

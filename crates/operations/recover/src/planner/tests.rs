@@ -117,11 +117,13 @@ fn apply(word: &str, request: &mut PlanRequest, facts: &mut PlanFacts) {
             facts.kubeconfigs.push(("m1".to_owned(), Err("no admin.conf".to_owned())));
         }
         "kubeconfig" => facts.kubeconfigs.push(("m2".to_owned(), Ok(crate::ApiAccess::default()))),
-        "backup-ahead" => facts.stored_revision = Some(Revision(900)),
+        "backup-ahead" => facts.stored_revisions = vec![Revision(900)],
+        "backup-at-103" => facts.stored_revisions = vec![Revision(103), Revision(145)],
+        "no-snapshot" => facts.origin_error = Some("no space left".to_owned()),
         "restored-at-100" => {
             let origin =
                 repository::lineage::RestoreOrigin { from: Revision(100), to: Revision(140) };
-            facts.origins.insert(ClusterId(99).to_string(), origin);
+            facts.origin = Some(origin);
         }
         "serves-elsewhere" => facts.serving_elsewhere = [MemberId(1)].into(),
         "no-program" => risks.program = Some("/usr/bin/etcd".into()),
@@ -198,9 +200,12 @@ fn planner_refuses_exactly_the_unsafe_runs() {
         ("150 up up replace local", ""),
         ("900 up up replace local", "at revision 150, but m1's data is at 900"),
         ("900 up up replace local allow", ""),
-        ("lost up up replace local backup-ahead", "but a backup is at 900"),
+        ("lost up up replace local backup-ahead", "but the repository is at 900"),
         ("100 up up replace local restored-at-100", ""),
-        ("103 up up replace local restored-at-100", "m1 has writes up to 103"),
+        ("103 up up replace local restored-at-100", "m1's data has writes up to 103"),
+        ("lost up up replace local restored-at-100 backup-at-103", "the repository has writes"),
+        ("lost up up replace local no-snapshot", "no space left"),
+        ("lost up up replace local no-snapshot allow", ""),
         ("145 up up replace local restored-at-100", ""),
         ("foreign up up replace local", "m1 is healthy in another cluster"),
     ] {

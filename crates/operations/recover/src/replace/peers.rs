@@ -5,10 +5,15 @@ use crate::{
     AgentAnswer, AgentProgram, AgentQuestion, Fleet, MemberList, RunError,
     left_out::{list_client_urls, list_of, member_at},
 };
-use etcd_schema::{Member, MemberId};
+use etcd_schema::{ClusterId, Member, MemberId};
 use futures::future::try_join_all;
 use hosts::{discover::remote_host_of_url, quote, spec::ResolvedHost};
-use repository::{Manifest, lineage::RestoreOrigin, listing::Listing};
+use repository::{
+    Manifest,
+    history::HistoryCatalog,
+    lineage::{Loss, RestoreOrigin},
+    listing::Listing,
+};
 use std::collections::{BTreeMap, BTreeSet};
 use units::Revision;
 
@@ -19,6 +24,8 @@ pub struct PeerHints {
     pub endpoints: Vec<String>,
     /// The cluster's backups.
     pub listing: Option<Listing>,
+    /// Its history.
+    pub catalog: HistoryCatalog,
 }
 
 impl PeerHints {
@@ -30,17 +37,22 @@ impl PeerHints {
         })
     }
 
-    /// The revision that the cluster has reached, unless it has lost data.
-    pub(crate) fn stored_revision(&self, host: &ResolvedHost) -> Option<Revision> {
-        let losses = self.listing.iter().flat_map(|it| it.lineage.losses.list_open());
-        let newest = self.list_backups(host).next().map(|it| it.etcd.revision);
-        losses.map(|loss| loss.before.revision).chain(newest).max()
+    /// The last revision of each open timeline.
+    pub(crate) fn list_stored_revisions(&self, host: &ResolvedHost) -> Vec<Revision> {
+        let Some(listing) = &self.listing else { return Vec::new() };
+        let (stretches, losses) = self.catalog.judge(listing);
+        let newest = self.list_backups(host).next().map(|backup| {
+            let history = stretches.iter().rfind(|stretch| stretch.has_base(backup.id));
+            history.map_or(backup.etcd.revision, |stretch| stretch.revisions.last)
+        });
+        losses.list_open().map(Loss::last_good_revision).chain(newest).collect()
     }
 
-    /// The point that each cluster in the backups was restored from, by cluster ID.
-    pub(crate) fn list_origins(&self) -> BTreeMap<String, RestoreOrigin> {
+    /// The point that the cluster was restored from, if one of its backups is stored.
+    pub(crate) fn find_origin(&self, cluster: ClusterId) -> Option<RestoreOrigin> {
         let all = self.listing.iter().flat_map(|it| &it.backups).map(|it| &it.manifest.etcd);
-        all.filter_map(|it| it.cluster_id.clone().zip(it.profile.as_ref()?.restore)).collect()
+        let mut own = all.filter(|etcd| etcd.cluster_id == Some(cluster.to_string()));
+        own.find_map(|etcd| etcd.profile.as_ref()?.restore)
     }
 
     /// Returns the client URLs of the other members, by name. `lists` are those of the only host.

@@ -51,6 +51,12 @@ impl RecoveryPlan {
     pub(crate) fn is_rehearsal(&self) -> bool {
         self.list_services().any(|service| service.is_rehearsal)
     }
+
+    /// Whether the hosts are the ones that back up this cluster, or the user has said that they
+    /// take over.
+    pub(crate) fn continues_backups(&self) -> bool {
+        self.list_services().next().is_some() && !self.may_be_rehearsal() && !self.is_rehearsal()
+    }
 }
 
 impl RecoveryRun<'_> {

@@ -17,13 +17,9 @@ struct Row {
     notes: Vec<String>,
 }
 
-pub(super) fn render(listings: &[Listing], now: Timestamp) -> String {
-    let tables = listings.iter().filter(|listing| !listing.backups.is_empty()).map(|listing| {
-        let rows: Vec<_> = listing.backups.iter().map(|backup| describe(backup, now)).collect();
-        format!("Cluster {}\n{}", listing.cluster, draw(rows))
-    });
-    let tables: Vec<_> = tables.collect();
-    if tables.is_empty() { "No backups found.\n".to_owned() } else { tables.join("\n") }
+pub(super) fn render(listing: &Listing, now: Timestamp) -> String {
+    let rows = listing.backups.iter().map(|backup| describe(backup, now)).collect();
+    format!("Cluster {}\n{}", listing.cluster, draw(rows))
 }
 
 fn describe(backup: &ListedBackup, now: Timestamp) -> Row {

@@ -11,7 +11,7 @@ use hosts::{
 };
 use std::path::Path;
 
-/// A procedure queries no cluster, so nothing shows which line of data is meant.
+/// A procedure queries no cluster, so nothing shows which timeline is meant.
 fn refuse_outage(source: BackupSource) -> Result<BackupSource, Failure> {
     match source.point.in_repository().and_then(|point| point.outage.clone()) {
         Some(several) => Err(HistoryError::SeveralLines(several).into()),

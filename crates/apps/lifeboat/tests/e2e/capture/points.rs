@@ -94,7 +94,7 @@ fn another_past_under_the_same_cluster_id_is_never_joined_to_the_recorded_one() 
     run(&cluster, "verify --all").ok();
     run(&cluster, "history mark b --remove").ok();
     run(&cluster, "prune --keep-last 1").ok();
-    let refused = run(&cluster, "export out.db").code_is(5).stderr_has(&["3 lines of data"]);
+    let refused = run(&cluster, "export out.db").code_is(5).stderr_has(&["3 open timelines"]);
     let oldest = refused.stderr.rsplit("--at ").next().unwrap().split(' ').next().unwrap();
     restore_in_place(&mut cluster, oldest).stderr_has(&["of timeline 1"]);
     assert_eq!(

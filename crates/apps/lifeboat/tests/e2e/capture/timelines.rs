@@ -5,14 +5,19 @@ use crate::e2e_model::clock::{Clock, build_library};
 use jiff::Timestamp;
 use testbed::{Cluster, Etcd, Run, Security, until};
 
-fn start_cluster() -> Cluster {
+pub(super) fn start_cluster() -> Cluster {
     let cluster = Cluster::builder(Etcd::V3_5).members(1).security(Security::Plain).start();
     (0..8).for_each(|number| cluster.put(&format!("first/{number}"), "value"));
     cluster
 }
 
 /// Writes a key, and waits until the latest point is that write, on that timeline.
-fn write_on(cluster: &Cluster, capture: &RunningCapture, timeline: u64, key: &str) -> i64 {
+pub(super) fn write_on(
+    cluster: &Cluster,
+    capture: &RunningCapture,
+    timeline: u64,
+    key: &str,
+) -> i64 {
     let is_current = |revision: i64| {
         let status = read_status(cluster);
         let current = status["timelines"].as_array()?.last()?;
@@ -27,7 +32,7 @@ fn write_on(cluster: &Cluster, capture: &RunningCapture, timeline: u64, key: &st
 }
 
 /// The revision that a restore would take, and all that it prints.
-fn plan(cluster: &Cluster, point: &str) -> (i64, String) {
+pub(super) fn plan(cluster: &Cluster, point: &str) -> (i64, String) {
     let planned =
         run(cluster, &format!("restore --all-members other --dry-run -w json --at {point}")).ok();
     (planned.json()["revision"].as_i64().unwrap(), format!("{}{}", planned.stdout, planned.stderr))
@@ -78,7 +83,7 @@ fn check_rollback(keeps_id: bool) {
     }
     capture.stop();
     // Nothing tells a manual rollback from an old disk that has come back.
-    run(&cluster, "export rolled-back.db").code_is(5).stderr_has(&["two lines of data"]);
+    run(&cluster, "export rolled-back.db").code_is(5).stderr_has(&["two open timelines"]);
     run(&cluster, &format!("confirm --yes {}", cluster.connection_flags().join(" "))).ok();
 
     for (point, revision) in [

@@ -1,5 +1,5 @@
 //! A cluster lives through two to four incidents. Lifeboat must never guess
-//! which line of data to restore.
+//! which timeline to restore.
 //!
 //! `lab` has the hosts, `lines` is the oracle, and `user` runs and checks the printed commands.
 

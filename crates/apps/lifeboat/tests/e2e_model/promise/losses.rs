@@ -87,7 +87,7 @@ fn run(site: &mut Site, mishap: Mishap, has_daemon: bool) -> Outcome {
     }
     let arguments = printed.split('`').next().unwrap();
     if mishap != Mishap::MassDeletion {
-        // After a month, the user could want either line of data.
+        // After a month, the user could want either timeline.
         let refusal = run_lifeboat(host, "export /srv/latest.db");
         let is_listed = |point| list_candidates(&refusal).contains(&point);
         assert!(find_point(arguments).is_some_and(is_listed), "{status}{refusal}");

@@ -11,7 +11,7 @@ use snapshot::Snapshot;
 use std::{fs, os::unix::fs::MetadataExt, path::Path};
 use testbed::{Port, Run};
 
-const TWO_LINES: &str = "two lines of data";
+const TWO_LINES: &str = "two open timelines";
 
 struct Restored {
     /// Without the bump.

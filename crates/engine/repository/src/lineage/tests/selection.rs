@@ -1,4 +1,4 @@
-//! Random incidents, and a model of which lines of data they leave.
+//! Random incidents, and a model of which timelines they leave.
 
 use super::{
     list,
@@ -19,7 +19,7 @@ enum Incident {
     /// The point before an open loss is restored, or else the current data.
     Recovery(usize),
     Confirmation(usize),
-    /// The current data is restored on another host.
+    /// The cluster is recovered on another host.
     Move,
     /// A copy on another host takes one backup, and the original continues.
     Rehearsal,
@@ -71,11 +71,14 @@ impl Model {
         self.site.manifests.last().unwrap().id
     }
 
-    fn restore(&mut self, data: Disk) -> BackupId {
+    fn restore(&mut self, data: Disk, is_recovery: bool) -> BackupId {
         // As in the product, the bump is above every revision in the repository.
         (self.site.saved, self.site.disk.revision) = (data, self.restores * 2_000_000_000);
         self.restores += 1;
         self.site.take("restore");
+        if is_recovery {
+            self.site.take("original-is-lost");
+        }
         self.site.disk.id = if self.changes_ids { self.restores.try_into().unwrap() } else { 0 };
         self.rivals.clear();
         self.follows_loss = false;
@@ -90,11 +93,11 @@ impl Model {
     }
 
     /// Returns the old host and its data.
-    fn move_away(&mut self) -> (u32, Disk) {
+    fn move_away(&mut self, is_recovery: bool) -> (u32, Disk) {
         let old = (self.site.host, self.site.disk.clone());
         self.hosts += 1;
         self.site.host = self.hosts;
-        self.restore(old.1.clone());
+        self.restore(old.1.clone(), is_recovery);
         old
     }
 
@@ -128,11 +131,11 @@ impl Model {
             }
             Incident::Recovery(at) if at < self.losses.len() => {
                 let loss = self.losses.remove(at);
-                self.restore(loss.data);
+                self.restore(loss.data, false);
             }
             Incident::Recovery(_) => {
                 self.choose_current_line();
-                self.restore(self.site.disk.clone());
+                self.restore(self.site.disk.clone(), false);
             }
             Incident::Confirmation(at) if at < self.losses.len() => {
                 self.follows_loss &= at + 1 < self.losses.len();
@@ -142,14 +145,14 @@ impl Model {
             Incident::Loss | Incident::Revert | Incident::Confirmation(_) => {}
             Incident::Move => {
                 self.choose_current_line();
-                self.move_away();
+                self.move_away(true);
             }
             Incident::Rehearsal => {
-                let original = self.move_away();
+                let original = self.move_away(false);
                 self.switch_to(original);
             }
             Incident::ReturningHost => {
-                let old = self.move_away();
+                let old = self.move_away(true);
                 let new = (self.site.host, self.site.disk.clone());
                 self.switch_to(old);
                 self.switch_to(new);

@@ -9,6 +9,7 @@ pub(super) struct Disk {
     /// The stamp of each key, and whether it has a lease.
     keys: BTreeMap<String, (KeyStamp, bool)>,
     restore: Option<RestoreOrigin>,
+    replaces_original: bool,
     pub(super) id: u32,
     /// The raft entries besides those of its revisions. `None` if the index is not recorded.
     other_entries: Option<i64>,
@@ -47,7 +48,7 @@ pub(super) struct Site {
     pub(super) manifests: Vec<Manifest>,
     pub(super) annotations: Annotations,
     /// The backup that followed `good`.
-    good: Option<BackupId>,
+    pub(super) good: Option<BackupId>,
 }
 
 impl Site {
@@ -97,11 +98,14 @@ impl Site {
                     from.0
                 };
                 let restore = Some(RestoreOrigin { from, to: Revision(to) });
-                let mut restored = Disk { revision: to, restore, ..self.saved.clone() };
+                let mut restored =
+                    Disk { revision: to, restore, replaces_original: false, ..self.saved.clone() };
                 let bump = KeyStamp::default();
                 restored.keys.insert(String::new(), (bump, false));
                 self.saved = std::mem::replace(disk, restored);
             }
+            "original-is-lost" => disk.replaces_original = true,
+            "etcdutl-bump" => disk.revision += 1_000_000_000,
             "give-up" => self.annotations.rolled_back.push(name_member(disk)),
             "new-host" => self.host += 1,
             "first-host" => self.host = 0,
@@ -116,7 +120,7 @@ impl Site {
 
     pub(super) fn back_up(&mut self) -> BackupId {
         self.hours += 1;
-        let Disk { revision, keys, restore, id, other_entries } = &self.disk;
+        let Disk { revision, keys, restore, replaces_original, id, other_entries } = &self.disk;
         let text =
             format!("http://127.0.0.1:2379 id{id} http://localhost:2380 host=h{}", self.host);
         let mut manifest = backup(0, &text, self.manifests.last().map(|it| it.id));
@@ -131,7 +135,9 @@ impl Site {
             let mut sampler = ProfileSampler::default();
             keys.values().for_each(|(stamp, has_lease)| sampler.add(*stamp, *has_lease));
             let index = other_entries.map(|entries| (revision + entries).cast_unsigned());
-            manifest.etcd.profile = Some(sampler.finish(*restore, index));
+            let mut profile = sampler.finish(*restore, index);
+            profile.replaces_original = *replaces_original;
+            manifest.etcd.profile = Some(profile);
             // Every etcd has the same HashKV at its first revision.
             let is_first = |it: &&Manifest| it.etcd.revision == Revision::FIRST;
             let same_hash = self.manifests.last().filter(is_first).map(|_| true);

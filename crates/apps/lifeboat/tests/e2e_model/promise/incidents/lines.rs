@@ -1,4 +1,4 @@
-//! The model's record of every line of data, and the rule for the default point.
+//! The model's record of every timeline, and the rule for the default point.
 
 use std::collections::BTreeSet;
 
