@@ -11,7 +11,7 @@ use crate::{
     output::{self, Format, escape_to_one_line},
     permissions::{find_denied_path, is_denied},
     quiet::is_quiet,
-    report::{Failure, in_flags},
+    report::{Exit, Failure, in_flags},
     selection::selection,
 };
 use advice::Selection;
@@ -32,10 +32,10 @@ use std::{
 /// Show whether each cluster is protected
 ///
 /// Prints what a restore would lose now, the last backup, verification and drill,
-/// and what needs attention. Needs no private key. With a config file, compares
-/// each running cluster with its backups; otherwise uses the writers' reports.
-/// Exits with 1 if a cluster is not protected, with 3 if the cause is damage, and
-/// with 4 if a repository is unreachable.
+/// and what needs attention. Needs no private key. With a config file or
+/// --endpoints, compares each running cluster with its backups; otherwise uses
+/// the writers' reports. Exits with 1 if a cluster is not protected, with 3 if
+/// the cause is damage, and with 4 if a repository is unreachable.
 ///
 /// Example:
 ///   lifeboat status --repo s3://backups/etcd
@@ -72,9 +72,22 @@ impl StatusArgs {
         let stale_after = self.stale_after.map(|span| span.0);
         let options = StatusOptions { clusters: self.clusters.clone(), stale_after };
         let report = block_on(async {
-            let sources = select_sources(&self.repository)?;
+            let mut sources = select_sources(&self.repository)?;
+            let names_etcd = context.connection.names_endpoints();
+            if names_etcd {
+                let login = context.connection.connect_options()?;
+                let endpoints = context.connection.endpoints()?;
+                let compare =
+                    |source: StatusSource| source.with_etcd(login.clone(), endpoints.clone());
+                sources = sources.into_iter().map(compare).collect();
+            }
             let has_several = sources.len() > 1;
             let mut report = read_status(sources, &options).await;
+            let names = report.clusters.iter().filter_map(|status| status.cluster.as_ref());
+            if names_etcd && BTreeSet::from_iter(names).len() > 1 {
+                let message = "--endpoints names one cluster, but the repository has several";
+                return Err(Failure::new(Exit::Usage, message, "pass --cluster NAME"));
+            }
             let config = find_settings_file(self.repository.config.as_deref());
             let outdated = config.and_then(|file| status::find_outdated_daemon(&file));
             for status in &mut report.clusters {

@@ -232,7 +232,7 @@ impl snapshot::Progress for SharedSpool {
 }
 
 impl SpoolReader {
-    /// The file, which is complete once an attempt is proved.
+    /// The file, which is complete once its snapshot is verified.
     pub(crate) fn file(&self) -> &File {
         &self.shared.file
     }

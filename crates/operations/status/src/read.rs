@@ -5,7 +5,7 @@ use crate::{
     Severity, StatusReport, UnconfiguredCluster, backups::report_no_backup, judge, read_facts,
 };
 use advice::{Explain, FailureKind, advise};
-use etcd_live::{Connector, Endpoint, one_line};
+use etcd_live::{ConnectOptions, Connector, Endpoint, one_line};
 use futures::{
     StreamExt,
     future::{BoxFuture, join_all},
@@ -40,6 +40,8 @@ pub struct StatusSource {
     settings: Option<RepositorySettings>,
     /// Whether the configured clusters are compared with their backups.
     asks_etcd: bool,
+    /// The cluster that the user has named for that comparison.
+    named: Option<(ConnectOptions, Vec<Endpoint>)>,
 }
 
 /// What the user chose.
@@ -60,6 +62,7 @@ impl StatusSource {
             configured: Vec::new(),
             settings: None,
             asks_etcd: false,
+            named: None,
         }
     }
 
@@ -85,6 +88,7 @@ impl StatusSource {
             configured: settings.clusters.iter().filter(uses_it).cloned().collect(),
             settings: Some(repository.clone()),
             asks_etcd: true,
+            named: None,
         }
     }
 
@@ -92,6 +96,12 @@ impl StatusSource {
     #[must_use]
     pub fn without_etcd(self) -> Self {
         Self { asks_etcd: false, ..self }
+    }
+
+    /// Compares the backups with this cluster, instead of a configured one.
+    #[must_use]
+    pub fn with_etcd(self, options: ConnectOptions, endpoints: Vec<Endpoint>) -> Self {
+        Self { named: Some((options, endpoints)), ..self }
     }
 
     /// Its name in the configuration, or else its URL.
@@ -151,11 +161,14 @@ impl StatusSource {
         mut evidence: Evidence,
         expected: &Expectations,
     ) -> ClusterStatus {
-        if let Some(settings) = self.find_settings(cluster).filter(|_| self.asks_etcd) {
-            match connect(settings) {
-                Ok((connector, endpoints)) => evidence.compare(&connector, &endpoints).await,
-                Err(why) => evidence.running = Some(RunningCluster::unreachable(why)),
-            }
+        let named = self.named.clone().map(|(options, endpoints)| {
+            Ok((Connector::new(options).map_err(|error| one_line(&error))?, endpoints))
+        });
+        let configured = || self.find_settings(cluster).filter(|_| self.asks_etcd).map(connect);
+        match named.or_else(configured) {
+            Some(Ok((connector, endpoints))) => evidence.compare(&connector, &endpoints).await,
+            Some(Err(why)) => evidence.running = Some(RunningCluster::unreachable(why)),
+            None => {}
         }
         judge(cluster, &self.name, &evidence, expected, Timestamp::now())
     }

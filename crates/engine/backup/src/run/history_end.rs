@@ -24,7 +24,8 @@ pub(super) async fn differs_from_history(
     }
     let (blocks, _) = repository.read_segment(&manifest.cluster, segment).await.ok()?;
     let last = blocks.last().map(|block| &block.index);
-    let recorded = last.filter(|it| it.revisions().last == end && it.fingerprint != 0)?.fingerprint;
+    let recorded =
+        last.filter(|index| index.revisions().last == end && index.fingerprint != 0)?.fingerprint;
     let snapshot = snapshot.try_clone().ok()?;
     let own =
         tokio::task::spawn_blocking(move || read_fingerprint(&snapshot, end)).await.ok()??;

@@ -100,7 +100,9 @@ fn replace_own<T: Clone>(
 ) -> (Vec<(PinName, T)>, Vec<PinName>) {
     let is_released = |(name, _): &mut (PinName, T)| {
         may_release
-            && [HOLD_PREFIX, ORIGINAL_PREFIX].iter().any(|it| name.to_string().starts_with(it))
+            && [HOLD_PREFIX, ORIGINAL_PREFIX]
+                .iter()
+                .any(|prefix| name.to_string().starts_with(prefix))
             && wanted.iter().all(|(wanted, _)| wanted != name)
     };
     let removed = stored.extract_if(.., is_released).map(|(name, _)| name).collect();

@@ -53,7 +53,8 @@ impl Lineage {
         let at = steps.iter().rposition(|step| step.line != latest.line)?;
         let (original, first) = (steps[at], steps[at + 1]);
         let mut losses = self.losses.0.iter();
-        let ends_loss = losses.any(|it| it.after.time <= first.position && it.restored.is_some());
+        let ends_loss =
+            losses.any(|loss| loss.after.time <= first.position && loss.restored.is_some());
         let is_recent = latest.closely_follows(original);
         let moved = MovedCluster { original: original.id, first: first.id, is_recent };
         (first.has_moved() && !ends_loss && !replaces(first, original)).then_some(moved)

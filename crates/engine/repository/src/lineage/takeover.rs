@@ -36,15 +36,16 @@ pub(super) fn split(
 
     let stretch = stretches.iter().rfind(|stretch| stretch.has_base(own.id()));
     let timeline = stretch.map(|stretch| stretch.timeline.start.id);
-    let changes = catalog.writers.iter().rev().filter(|it| Some(it.timeline) == timeline);
+    let changes = catalog.writers.iter().rev().filter(|change| Some(change.timeline) == timeline);
     let change = changes.take_while(|change| !is_local(change.address)).last();
-    let change = change
-        .filter(|it| it.after >= own.manifest.etcd.revision && !listing.has_confirmed(it.time));
+    let change = change.filter(|first| {
+        first.after >= own.manifest.etcd.revision && !listing.has_confirmed(first.time)
+    });
     let (end, address) = match change {
         Some(change) => (Some((change.after, change.time)), change.address),
         None => {
             let last = listing.get(current.backup)?.manifest.find_machine()?;
-            (stretch.map(|it| (it.revisions.last, it.until())), last)
+            (stretch.map(|stretch| (stretch.revisions.last, stretch.until())), last)
         }
     };
     let original = DataLine::new(listing, own, end);

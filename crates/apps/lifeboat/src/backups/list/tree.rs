@@ -64,10 +64,11 @@ impl Tree<'_> {
             count => format!("{count} backups up to {}", last.id),
         };
         let host = first.host.as_deref().unwrap_or("unknown").escape_debug();
-        let address = first.host_address.map(|it| format!(" ({it})")).unwrap_or_default();
+        let address = first.host_address.map(|address| format!(" ({address})")).unwrap_or_default();
         let mut lines =
             vec![format!("{start}, {}, by {host}{address}", ago(first.started, self.now)), backups];
-        let is_own = |line: &&DataLine| branch.backups.iter().any(|it| it.id == line.backup);
+        let is_own =
+            |line: &&DataLine| branch.backups.iter().any(|backup| backup.id == line.backup);
         let open = self.open.iter().filter(is_own);
         for LineRow { point, written_by, event, .. } in open.map(DataLine::to_row) {
             lines.extend([format!("open: --at {point}"), format!("  by {written_by}; {event}")]);

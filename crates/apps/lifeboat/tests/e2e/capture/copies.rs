@@ -96,6 +96,10 @@ fn backup_of_an_older_disk_that_has_passed_history_does_not_hide_it() {
 
     image.start_all();
     (0..5).for_each(|number| image.put(&format!("other/{number}"), "value"));
+    let compare =
+        |with: &Cluster| run(&original, &format!("status {}", with.connection_flags().join(" ")));
+    assert!(!compare(&original).stdout.contains("cluster_changed"));
+    assert!(compare(&image).code_is(1).stdout.contains("cluster_changed"));
     back_up(&original, &image);
     run(&original, "export latest.db").code_is(5).stderr_has(&[&format!("@{last} ")]);
     assert_eq!(run(&original, "status").code, Some(1));
