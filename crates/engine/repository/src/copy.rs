@@ -250,7 +250,18 @@ pub async fn copy(
         }
     }
     to.refresh_index(cluster, options.clock.now()).await;
+    // If the source was reverted, only the destination shows the loss, and no manifest records it.
+    if there.lineage.newest.is_some_and(|last| is_unknown_to(&originals, last.backup)) {
+        let _ = Box::pin(to.hold_losses(cluster, options.clock.now())).await;
+    }
     Ok(report)
+}
+
+/// Whether the source has a later backup whose writer had not seen this one.
+fn is_unknown_to(source: &Listing, id: BackupId) -> bool {
+    let mut later = source.between(Some(id.started()), None).map(|backup| &backup.manifest);
+    source.get(id).is_none()
+        && later.any(|backup| backup.previous.map(BackupId::started) < Some(id.started()))
 }
 
 struct Copier<'a> {

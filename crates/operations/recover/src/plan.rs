@@ -315,7 +315,7 @@ impl RecoveryPlan {
     }
 
     /// Whether the host has files of etcd in its data directory.
-    pub(crate) fn has_old_data(&self, host: &ResolvedHost) -> bool {
+    pub fn has_old_data(&self, host: &ResolvedHost) -> bool {
         self.host_facts(host).data.as_ref().is_some_and(|data| data.filled)
     }
 

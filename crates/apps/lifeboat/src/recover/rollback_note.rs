@@ -44,12 +44,17 @@ pub(super) fn note_rollback(plan: &RecoveryPlan, journal: &Journal) {
         let results = futures::future::join_all(notes).await;
         Ok(results.iter().all(|result| matches!(result, Ok(Ok(())))))
     };
-    if !block_on(note_all).unwrap_or(false) {
-        warning!(
-            "the rollback could not be recorded in the repository; as soon as that is \
-             available, run `lifeboat backup` on one of the cluster's hosts, and then `lifeboat \
-             confirm` if it reports a loss; until then, `latest` may be the data that was rolled back"
-        );
+    if block_on(note_all).unwrap_or(false) {
+        return;
+    }
+    let text = "the rollback could not be recorded in the repository; as soon as that is available, \
+                run `lifeboat backup` on one of the cluster's hosts, and then `lifeboat confirm` if \
+                it reports a loss; until then, `latest` may be the data that was rolled back";
+    // Without old data, no other timeline starts here.
+    if plan.hosts().iter().any(|host| plan.has_old_data(host)) {
+        warning!("{text}");
+    } else {
+        info_line!("note: {text}");
     }
 }
 

@@ -52,3 +52,16 @@ async fn backup_with_later_writes_from_another_address_is_a_second_timeline() {
         scene.expect("latest", (0, revision), warning).await;
     }
 }
+
+#[tokio::test]
+async fn recovery_on_a_clone_is_a_second_timeline_on_the_original() {
+    let scene = Scene::new().await;
+    scene.back_up_on(OWN, 0, 100);
+    scene.back_up_on(OTHER, 60, super::BUMP + 100);
+    scene.expect("latest", (0, super::BUMP + 100), "two open timelines").await;
+
+    // The original returns. That is no outage in which a recovery could take the clone's data.
+    scene.back_up_on(OWN, 120, 130);
+    let chosen = scene.access.choose_point(&"latest".parse().unwrap(), at(9000), &drop).await;
+    assert!(chosen.unwrap().several_lines.unwrap().find_outage().is_none());
+}

@@ -109,12 +109,14 @@ fn outlives_loss(loss: &Loss, listing: &Listing, stretches: &[Stretch<'_>]) -> b
 }
 
 /// After a clone's backup, that of the original looks like a return to older data. The same
-/// member was then backed up on another machine, and is now back on an earlier one.
+/// member was then backed up on another machine, and is now back on an earlier one. A restore on the
+/// clone changes the member ID, but an etcd with only loopback addresses has no other member.
 fn follows_clone(loss: &Loss, listing: &Listing) -> bool {
     // Only a loopback endpoint shows that the writer's address is the member's.
     fn locate(backup: &ListedBackup) -> Option<(&str, IpAddr)> {
         let Source::Live { member_id, endpoint, .. } = &backup.manifest.source else { return None };
-        Some((member_id, backup.manifest.host_address.filter(|_| is_loopback(endpoint))?))
+        let member = if backup.manifest.find_machine().is_some() { "" } else { member_id };
+        Some((member, backup.manifest.host_address.filter(|_| is_loopback(endpoint))?))
     }
     let [before, after] = [loss.before, loss.after].map(|side| locate(listing.get(side.backup)?));
     let (Some(before), Some(after)) = (before, after) else { return false };

@@ -109,7 +109,12 @@ impl HistoryCatalog {
             && let Some((current, host)) = current.as_ref().zip(host)
             && let Some(both) = takeover::split(current, host, (self, listing), stretches)
         {
-            return SeveralLines::new(listing, both.into(), now);
+            // A restore on the clone has not brought this machine's lost data back.
+            let own = listing.locate(both[0].backup);
+            let lost = losses.list_held(now).filter(|loss| loss.restored > Some(own));
+            lines.extend(lost.filter_map(|loss| search.find_end_before(loss)));
+            lines.extend(both);
+            return SeveralLines::new(listing, lines, now);
         }
         let last_loss =
             open.last().filter(|loss| listing.lineage.recovered < Some(loss.after.time));

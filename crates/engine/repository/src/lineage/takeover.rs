@@ -1,6 +1,6 @@
 //! A clone that has continued the timeline while the original was idle or down.
 //!
-//! Its data has every write of the original, as after a change of address. But a machine that still
+//! Its data, restored or not, has every write of the original, as after a change of address. But a machine that still
 //! has the earlier address knows that it has not moved, so `latest` asks there.
 
 use super::{DataLine, LineKind, Observation};
@@ -26,9 +26,7 @@ pub(super) fn split(
     (catalog, listing): (&HistoryCatalog, &Listing),
     stretches: &[Stretch<'_>],
 ) -> Option<[DataLine; 2]> {
-    let steps = listing.list_compared(None);
-    let line = steps.last()?.line;
-    let steps = steps.iter().rev().filter(|step| step.line == line);
+    let steps = listing.list_compared(None).into_iter().rev();
     let own = steps.filter_map(|step| listing.get(step.id)).find(|backup| {
         backup.manifest.host.as_deref() == Some(host)
             && backup.manifest.find_machine().is_some_and(is_local)

@@ -61,13 +61,23 @@ pub(super) struct Tracer<'a> {
     /// All backups that were added.
     seen: Vec<&'a Manifest>,
     state: LineageState,
+    /// The backups whose writers had not seen the backup before them.
+    unaware: Vec<BackupId>,
     lineage: Lineage,
 }
 
 impl<'a> Tracer<'a> {
     pub(super) fn new(confirmed: Vec<(BackupId, Timestamp)>, annotations: Annotations) -> Self {
         let (state, lineage) = Default::default();
-        Self { confirmed, annotations, lines: Vec::new(), seen: Vec::new(), state, lineage }
+        Self {
+            confirmed,
+            annotations,
+            lines: Vec::new(),
+            seen: Vec::new(),
+            state,
+            unaware: Vec::new(),
+            lineage,
+        }
     }
 
     pub(super) fn state(&self) -> &LineageState {
@@ -133,7 +143,7 @@ impl<'a> Tracer<'a> {
             }
         }
         if let Some(record) = &backup.lineage {
-            self.state.clone_from(&record.state);
+            self.adopt_record(backup, &record.state);
         } else if let Some(loss) =
             self.annotations.pinned.iter().find(|loss| loss.after.backup == backup.id)
         {
@@ -151,6 +161,22 @@ impl<'a> Tracer<'a> {
         step.is_given_up = self.is_rolled_back(backup);
         self.lineage.steps.push(step);
         Some(judged)
+    }
+
+    /// Takes over the writer's judgement. But a copied backup was judged in another repository, which
+    /// may have been reverted together with etcd. A loss that only this one shows is kept.
+    fn adopt_record(&mut self, backup: &Manifest, recorded: &LineageState) {
+        let known = backup.previous.map(BackupId::started);
+        if self.seen.last().is_some_and(|last| known < Some(last.id.started())) {
+            self.unaware.push(backup.id);
+        }
+        let own = std::mem::replace(&mut self.state, recorded.clone());
+        for loss in own.losses.0 {
+            let is_recorded = recorded.losses.0.iter().any(|other| other.after == loss.after);
+            if loss.is_certain() && self.unaware.contains(&loss.after.backup) && !is_recorded {
+                self.state.losses.add(loss);
+            }
+        }
     }
 
     /// Compares the backup with the end of each line, as far as that can change the result.

@@ -83,6 +83,8 @@ impl Observations {
         // An emptied member may know no other one, as on kubeadm's first node.
         let url = first.and_then(find_remote_endpoint);
         let join = Verb::Replace.with(url.iter().flat_map(|url| ["--endpoints", url]));
+        // The cure gives up the writes that only the other members have, and `replace` would keep them.
+        let join = join.and((must_stop || command.has_flag("at")).then_some(super::ALLOW_HEALTHY));
         let join = self.suggest("join that cluster, one host at a time", &join);
         let others = members.iter().filter(|it| is_other(it));
         steps.extend(others.map(|it| Step { host: it.name_other_host(), ..join.clone() }));
@@ -175,7 +177,7 @@ mod tests {
                 &format!(": {STOP_ETCD_POD}"),
                 &format!("m2: {STOP_ETCD_POD}"),
                 "m2: lifeboat recover run --from-member m2 --discover localhost",
-                ": lifeboat recover replace --endpoints https://m2.test:2379",
+                ": lifeboat recover replace --endpoints https://m2.test:2379 --allow-healthy",
             ]
         );
     }

@@ -65,3 +65,21 @@ fn branch_has_the_parent_whose_data_it_started_with() {
         assert_eq!(found, expected, "{script}");
     }
 }
+
+#[test]
+fn recovery_that_has_not_read_the_repository_leaves_its_later_writes_open() {
+    for (script, is_lost) in [
+        ("save few good restore unasked b b", true),
+        // The other host has also missed an earlier recovery.
+        ("b save restore few good restore unasked b", true),
+        ("save few good restore b", false),
+        ("few save good restore unasked b", false),
+        ("save few good restore unasked b confirm b", false),
+        ("save few good restore unasked b restore b", false),
+    ] {
+        let (site, listing) = run(script);
+        let losses = HistoryCatalog::default().losses(&listing);
+        let lost = losses.find_certain().map(|loss| loss.before.backup);
+        assert_eq!(lost, site.good.filter(|_| is_lost), "{script}");
+    }
+}

@@ -10,6 +10,7 @@ pub(super) struct Disk {
     keys: BTreeMap<String, (KeyStamp, bool)>,
     restore: Option<RestoreOrigin>,
     replaces_original: bool,
+    assumes_latest: bool,
     pub(super) id: u32,
     /// The raft entries besides those of its revisions. `None` if the index is not recorded.
     other_entries: Option<i64>,
@@ -98,13 +99,19 @@ impl Site {
                     from.0
                 };
                 let restore = Some(RestoreOrigin { from, to: Revision(to) });
-                let mut restored =
-                    Disk { revision: to, restore, replaces_original: false, ..self.saved.clone() };
+                let mut restored = Disk {
+                    revision: to,
+                    restore,
+                    replaces_original: false,
+                    assumes_latest: false,
+                    ..self.saved.clone()
+                };
                 let bump = KeyStamp::default();
                 restored.keys.insert(String::new(), (bump, false));
                 self.saved = std::mem::replace(disk, restored);
             }
             "original-is-lost" => disk.replaces_original = true,
+            "unasked" => disk.assumes_latest = true,
             "etcdutl-bump" => disk.revision += 1_000_000_000,
             "give-up" => self.annotations.rolled_back.push(name_member(disk)),
             "new-host" => self.host += 1,
@@ -120,7 +127,8 @@ impl Site {
 
     pub(super) fn back_up(&mut self) -> BackupId {
         self.hours += 1;
-        let Disk { revision, keys, restore, replaces_original, id, other_entries } = &self.disk;
+        let Disk { revision, keys, restore, replaces_original, assumes_latest, id, other_entries } =
+            &self.disk;
         let text =
             format!("http://127.0.0.1:2379 id{id} http://localhost:2380 host=h{}", self.host);
         let mut manifest = backup(0, &text, self.manifests.last().map(|it| it.id));
@@ -137,6 +145,7 @@ impl Site {
             let index = other_entries.map(|entries| (revision + entries).cast_unsigned());
             let mut profile = sampler.finish(*restore, index);
             profile.replaces_original = *replaces_original;
+            profile.assumes_latest = *assumes_latest;
             manifest.etcd.profile = Some(profile);
             // Every etcd has the same HashKV at its first revision.
             let is_first = |it: &&Manifest| it.etcd.revision == Revision::FIRST;
@@ -347,4 +356,16 @@ fn sample_without_value_lengths_matches_one_with_them() {
         (serde_json::from_value(json).unwrap(), etcd.profile.clone().unwrap());
     assert!(old.compare(etcd.revision, &new).unwrap().shows_descent());
     assert!(new.compare(etcd.revision, &old).unwrap().shows_descent());
+}
+
+#[test]
+fn copies_from_a_reverted_repository_do_not_hide_the_loss() {
+    for (script, is_lost) in [("sessions b b b", true), ("sessions b confirm b", false)] {
+        let mut site = Site::run("b save routes good swap", false);
+        let copied_earlier = site.manifests.pop().unwrap();
+        script.split(' ').for_each(|word| site.take(word));
+        site.manifests.push(copied_earlier);
+        let lost = site.trace().losses.find_certain().map(|loss| loss.before.backup);
+        assert_eq!(lost, site.good.filter(|_| is_lost), "{script}");
+    }
 }
