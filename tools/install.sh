@@ -10,6 +10,8 @@
 # starts and several versions can coexist. System packages are listed before they are installed;
 # ./demo and plain ./test need none but the C compiler. Progress goes to stderr.
 #
+# `deploy`, `kube`, `e2e` and `old` need Python 3.15 on PATH; `e2e` and `old` also Node.js 26 or later.
+#
 # With micromamba on PATH, Kubernetes 1.34 is downloaded. Otherwise, or with LIFEBOAT_EXHAUSTIVE=1,
 # Kubernetes 1.37 is built, which takes ten minutes or more.
 set -euo pipefail
@@ -65,13 +67,47 @@ add_to_path() {
   [[ :$PATH: = *":$directory:"* ]] || PATH=$directory:$PATH
 }
 
+# --- interpreters
+
+# The digests in wheels/helm.txt and wheels/moto.txt are those of one Python version.
+require_python() {
+  local required found
+  required=$(<.python-version)
+  found=$(python3 --version 2>/dev/null) || found=none
+  [[ $found = "Python $required".* ]] ||
+    die "the deploy, kube, e2e and old tests need Python $required as python3 on PATH (found: $found)." \
+      "Install it with pyenv or uv, for example; plain ./test does not need it."
+  "$(python_executable)" -m pip --version >/dev/null 2>&1 ||
+    die "$(python_executable) has no pip. Run: $(python_executable) -m ensurepip"
+}
+
+require_node() {
+  local required=26 found
+  found=$(node --version 2>/dev/null) || found=none
+  [[ $found =~ ^v([0-9]+) ]] && ((BASH_REMATCH[1] >= required)) ||
+    die "the e2e and old tests need Node.js $required or later as node on PATH, for Azurite (found: $found)." \
+      "Install it with nvm, for example; plain ./test does not need it."
+  have npm || die "npm is missing; install it with Node.js $required"
+}
+
+python_executable() { python3 -c 'import os, sys; print(os.path.realpath(sys.executable))'; }
+link_python() { ln -s "$1" "$2/python3"; }
+
+# Prints a directory with a link to the interpreter. A version manager's shim selects one by the
+# working directory and the user, so it could start another version in a temporary directory or under sudo.
+pinned_python() {
+  local executable
+  executable=$(python_executable)
+  cached python-on-path "$executable" link_python "$executable"
+}
+
 # --- system packages
 
 packages=()
 # want_package PROGRAM PACKAGE...: the packages are required if the program is missing.
 want_package() { PATH=$PATH:/usr/sbin have "$1" || packages+=("${@:2}"); }
 # want_library PACKAGE: the same for a package without programs.
-want_library() { dpkg-query -W -f '${Status}' "$1" 2>/dev/null | grep -q 'ok installed' || packages+=("$1"); }
+want_library() { [[ $(dpkg-query -W -f '${Status}' "$1" 2>/dev/null) = *'ok installed'* ]] || packages+=("$1"); }
 
 apt_install() {
   as_root apt-get update -qq >&2 || true # an unrelated source may be broken
@@ -88,14 +124,12 @@ install_system_packages() {
   ! wanted bench || want_package scp openssh-client # scp runs ssh from its installed path
   ! wanted e2e old kube containers packages fresh || want_package debootstrap debootstrap
   if wanted deploy e2e old kube containers packages; then
-    want_library python3-yaml
     want_package ip iproute2
     want_package pgrep procps
   fi
   if wanted e2e old; then
     want_package go golang-go
     want_library golang-github-coreos-bbolt-dev
-    want_package npm npm
     want_package strace strace
   fi
   ! wanted deploy || want_package systemd-analyze systemd # checks unit files; nothing is started
@@ -246,6 +280,8 @@ have cargo || die "cargo is missing: install Rust with rustup, then run this aga
 if wanted e2e old kube containers packages fresh; then
   [ "$(id -u)" = 0 ] || have sudo || die "these tests need root or sudo; plain ./test needs neither"
 fi
+! wanted deploy e2e old kube || require_python
+! wanted e2e old || require_node
 mkdir -p "$cache"
 # One install at a time: two would both find the same things missing.
 exec 9>"$cache/install.lock"
@@ -256,7 +292,8 @@ rm -rf "$cache"/unfinished.* 2>/dev/null || as_root rm -rf "$cache"/unfinished.*
 install_system_packages
 
 unavailable=()
-! wanted lint unit features deny deploy e2e old kube packages bench site manual || provide python3 python3
+! wanted deploy e2e old kube || add_to_path pinned_python
+! wanted lint unit features deny packages bench site manual || provide python3 python3
 ! wanted unit features e2e old kube demo bench etcd || provide openssl openssl
 ! wanted unit features e2e old bench || provide zstd zstd pzstd
 ! wanted features deploy e2e old kube containers packages fresh bench console || provide curl curl
@@ -292,7 +329,7 @@ if wanted e2e old kube bench; then
 fi
 ! wanted deploy e2e old || put LIFEBOAT_PROMTOOL below usr/bin/promtool from_suite bookworm prometheus
 if wanted e2e old; then
-  put LIFEBOAT_MOTO wheels moto /usr/bin/python3
+  put LIFEBOAT_MOTO compiled_wheels moto
   put LIFEBOAT_AZURITE below node_modules/.bin/azurite-blob \
     cached azurite "$(cat tools/install/azurite/package-lock.json)" fetch_azurite
   put LIFEBOAT_BOLT_CHECK below bolt-check \
@@ -306,7 +343,7 @@ if wanted e2e; then
   put LIFEBOAT_CHROMIUM unpacked chromium-driver chromium chromium-common fonts-dejavu-core
   put LIFEBOAT_CHROMIUM_LIBRARIES libraries_in "$LIFEBOAT_CHROMIUM"
 fi
-! wanted deploy e2e old kube || put LIFEBOAT_HELM wheels helm
+! wanted deploy e2e old kube || put LIFEBOAT_HELM compiled_wheels helm
 if wanted deploy e2e old kube api-server; then
   put LIFEBOAT_ETCD_3_7 built etcd-3.7
   put LIFEBOAT_KUBE_ASSETS kubernetes

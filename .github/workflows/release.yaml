@@ -20,7 +20,7 @@ jobs:
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 120
     # The binary contains the build machine's glibc, and Debian 12's is the tested one.
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     steps:
       - uses: actions/checkout@v4
         with: {persist-credentials: false}
@@ -54,7 +54,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     container: # as in test.yaml
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --cgroupns=host --init --volume /cache
     env:
       XDG_CACHE_HOME: /cache
@@ -64,6 +64,14 @@ jobs:
         with: {persist-credentials: false}
       - uses: actions/download-artifact@v4
         with: {name: built-ubuntu-24.04, path: dist}
+      - uses: astral-sh/setup-uv@v7 # as in test.yaml
+        with: {enable-cache: false}
+      - run: |
+          uv python install
+          python=$(uv python find --managed-python)
+          dirname "$python" >>"$GITHUB_PATH"
+      - uses: actions/setup-node@v7
+        with: {node-version: 26, package-manager-cache: false}
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: |
           binary=dist/lifeboat-$(tools/version.sh)-linux-amd64

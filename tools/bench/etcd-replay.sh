@@ -4,7 +4,7 @@
 set -euo pipefail
 "${@:2}" &
 trap 'kill -9 $!; wait $! || true' EXIT
-until curl --silent --max-time 600 "$1/health" | grep -q '"true"'; do
+until [[ $(curl --silent --max-time 600 "$1/health") = *'"true"'* ]]; do
   kill -0 $!
   sleep 0.05
 done

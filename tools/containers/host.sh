@@ -27,7 +27,7 @@ echo "127.0.0.1 localhost $node_name" >"$disk/etc/hosts"
 echo 'nameserver 10.200.0.1' >"$disk/etc/resolv.conf"
 chroot "$disk" groupadd --system docker
 chroot "$disk" systemctl disable --quiet ssh
-cp -r "$here/." "$here/../../docs/getting-started.md" "$disk/test"
+cp -R "$here/." "$here/../../docs/getting-started.md" "$disk/test"
 cp "$script" "$disk/test/script"
 install "$binary" "$disk/usr/local/bin/lifeboat"
 

@@ -26,7 +26,7 @@ build_bitnami_image() {
   add_program /test/image /opt/bitnami/etcd/bin /test/programs/etcd
   add_program /test/image /bin /bin/bash
   ln -s bash /test/image/bin/sh
-  cp -r /test/bitnami /test/image/opt/bitnami/scripts
+  cp -R /test/bitnami /test/image/opt/bitnami/scripts
   chmod -R a+rX /test/image
   install -d -m 775 /test/image/bitnami/etcd{,/data}
   import_image /test/image localhost/bitnami/etcd:latest 'USER 1001' 'WORKDIR /opt/bitnami/etcd' \

@@ -4,6 +4,7 @@
 set -euo pipefail
 shopt -s inherit_errexit
 cd "$(dirname "$0")/../../deploy"
+export PYTHONPATH=${LIFEBOAT_HELM:?run: env=\$(tools/install.sh deploy) && eval \"\$env\"} # for PyYAML
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
@@ -23,7 +24,7 @@ mkdir -p "$root"/{bin,usr/local/bin,etc/systemd/system,usr/lib/systemd}
 for program in usr/local/bin/lifeboat bin/kill; do
   printf '#!/bin/sh\n' >"$root/$program" && chmod +x "$root/$program"
 done
-cp -r /usr/lib/systemd/system "$root/usr/lib/systemd/"
+cp -R /usr/lib/systemd/system "$root/usr/lib/systemd/"
 cp systemd/*.service systemd/*.timer "$root/etc/systemd/system/"
 for unit in systemd/*.service systemd/*.timer; do
   unit=$(basename "$unit")
@@ -46,8 +47,8 @@ if "$promtool" check rules prometheus/lifeboat.rules.yaml >"$work/promtool" 2>&1
 else
   bad 'promtool check rules'; cat "$work/promtool" >&2
 fi
-says_nothing 'promtool test rules' /usr/bin/python3 ../tools/deploy/alert-tests.py prometheus/lifeboat.rules.test.yaml
+says_nothing 'promtool test rules' python3 ../tools/deploy/alert-tests.py prometheus/lifeboat.rules.test.yaml
 
 # --- what only a person or a script can see
-/usr/bin/python3 ../tools/deploy/deploy-rules.py || failed=1
+python3 ../tools/deploy/deploy-rules.py || failed=1
 exit "$failed"

@@ -40,5 +40,5 @@ END
 "$LIFEBOAT_KUBECTL" kustomize "$work/overlay" >"$work/namespaced-coreos.yaml"
 same deploy/operator/lifeboat-operator.yaml "$work/all.yaml"
 for file in crds.yaml role.yaml; do same "charts/lifeboat/files/$file" "deploy/operator/base/$file"; done
-PYTHONPATH=$LIFEBOAT_HELM /usr/bin/python3 tools/deploy/operator-install.py "$work" || failed=1
+PYTHONPATH=$LIFEBOAT_HELM python3 tools/deploy/operator-install.py "$work" || failed=1
 exit "$failed"

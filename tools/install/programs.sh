@@ -49,17 +49,17 @@ provide() {
   PATH=$root/wrappers:$PATH
 }
 
-# install_wheels PYTHON LIST DIRECTORY
+# install_wheels LIST DIRECTORY
 install_wheels() {
-  local python=$1 list=$2 directory=$3 pip name
+  local list=$1 directory=$2 pip name
   say "fetching the Python wheels in $list"
-  if "$python" -m pip --version >/dev/null 2>&1; then
-    pip=("$python" -m pip)
+  if python3 -m pip --version >/dev/null 2>&1; then
+    pip=(python3 -m pip)
   elif have apt-get; then
     name=$(unpacked python3-pip-whl)
-    pip=("$python" "$(echo "$name"/usr/share/python-wheels/pip-*.whl)/pip")
+    pip=(python3 "$(echo "$name"/usr/share/python-wheels/pip-*.whl)/pip")
   else
-    "$python" -m venv "$directory/venv" || die "$python has neither pip nor venv; install one"
+    python3 -m venv "$directory/venv" || die "python3 has neither pip nor venv; install one"
     pip=("$directory/venv/bin/python" -m pip)
   fi
   PIP_ROOT_USER_ACTION=ignore PIP_REQUIRE_VIRTUALENV=false PIP_USER=false retry "${pip[@]}" install \
@@ -73,11 +73,18 @@ install_wheels() {
   done
 }
 
-# wheels NAME [PYTHON]: prints the directory with the modules of wheels/NAME.txt; their programs
-# are in its bin/.
+# wheels NAME [ABI]: prints the directory with the modules of wheels/NAME.txt; their programs
+# are in its bin/. ABI becomes part of the cache key.
 wheels() {
   local list=tools/install/wheels/$1.txt
-  cached "$1" "$(grep -v '^#' "$list")" install_wheels "${2:-python3}" "$list"
+  cached "$1" "$(grep -v '^#' "$list")${2:-}" install_wheels "$list"
+}
+
+# compiled_wheels NAME: the same for a list with extension modules, which only one Python version can load.
+compiled_wheels() {
+  local abi
+  abi=$(python3 -c 'import sysconfig; print(sysconfig.get_config_var("SOABI"))')
+  wheels "$1" "$abi"
 }
 
 has_conda() { have micromamba && [ "$(uname -m)" = x86_64 ]; }
@@ -89,7 +96,7 @@ fetch_from_conda() {
   retry micromamba create --quiet --yes --no-rc --root-prefix "$directory/root" \
     --prefix "$directory/environment" --override-channels --channel conda-forge "${packages[@]}"
   mv "$directory"/environment/bin/* "$directory"
-  rm -rf "$directory/root" "$directory/environment"
+  rm -rf "${directory:?}/root" "$directory/environment"
 }
 
 # from_conda PACKAGE=VERSION...: prints a directory with their programs, without their libraries.

@@ -59,7 +59,7 @@ kubectl delete cronjob,job --all >/dev/null
 # --- the chart
 # deploy install|upgrade HOST_PATHS
 deploy() {
-  PYTHONPATH=$LIFEBOAT_HELM /usr/bin/python3 tools/test/helm.py "$KUBECONFIG" chart "$1" lifeboat "{
+  PYTHONPATH=$LIFEBOAT_HELM python3 tools/test/helm.py "$KUBECONFIG" chart "$1" lifeboat "{
     \"image\": {\"repository\": \"${image%:*}\", \"tag\": \"${image##*:}\"},
     \"controlPlane\": {\"enabled\": true, \"repository\": \"$(repository chart)\", \"recipients\": [\"$recipient\"],
       \"credentialsSecret\": \"lifeboat-store\", \"hostPaths\": $2}}" >"$work/release.json"
@@ -70,7 +70,7 @@ until_true 90 'the pod reports the file that it cannot see' lacks_key pod_status
 deploy upgrade '["/srv/keys"]'
 until_true 120 'the pod is ready with that mount' kubectl rollout status daemonset/lifeboat-control-plane --timeout 1s
 in_pod status
-/usr/bin/python3 -c 'import json, sys; print(json.load(sys.stdin)["notes"])' <"$work/release.json" |
+python3 -c 'import json, sys; print(json.load(sys.stdin)["notes"])' <"$work/release.json" |
   sed -n 's/^    //; /^{ # Recovery sheet/,/^} # End/p' | tee "$work/recovery/recovery-sheet.txt"
 
 # --- total loss; the last Secret is only in history

@@ -14,7 +14,7 @@ begin_csi() {
   local socket=/var/lib/kubelet/plugins_registry/$csi_driver.sock
   local client=(--kubeconfig=/etc/kubernetes/admin.conf --retry-interval-max=2s --kube-api-qps=50 --kube-api-burst=100)
   local sidecar=("${client[@]}" --csi-address="$socket" --timeout=2m)
-  cp -r "${LIFEBOAT_CSI:?run: env=\$(LIFEBOAT_EXHAUSTIVE=1 tools/install.sh kube) && eval \"\$env\"}" "$work/csi"
+  cp -R "${LIFEBOAT_CSI:?run: env=\$(LIFEBOAT_EXHAUSTIVE=1 tools/install.sh kube) && eval \"\$env\"}" "$work/csi"
   mkdir "$work/csi/data"
   kubectl apply --server-side -f "$work/csi/crds.yaml" >/dev/null
   kubectl apply -f - >/dev/null <<YAML

@@ -14,8 +14,8 @@
 # There is no way from here to anywhere else. $NODE is the node's folder, which it has under the same name, so that pods can mount what
 # scripts write; $NODE/disk are its files. The folder goes when the script has ended, however that comes about.
 #
-# Needs root, and what tools/install.sh kube brings: LIFEBOAT_HOSTS, _KUBE_ASSETS, _CONTAINERD, _ETCD_3_7. A node takes 1 GB
-# of memory and as much of the disk. cgroup v2 is supported but untested.
+# Needs root, and what tools/install.sh kube brings: LIFEBOAT_HOSTS, _KUBE_ASSETS, _CONTAINERD, _ETCD_3_7, _HELM. A node takes
+# 1 GB of memory and as much of the disk. cgroup v2 is supported but untested.
 
 programs=localhost/programs:node # an image with a shell, etcd 3.7 and etcdctl
 node_name=node1 node_address=10.200.0.2
@@ -81,7 +81,7 @@ begin_node() {
   mount -t tmpfs -o mode=755 run /run # names of networks and machines, of which others have the same
   ip link set lo up
   mount -t overlay -o "lowerdir=$LIFEBOAT_HOSTS,upperdir=$NODE/upper,workdir=$NODE/work" node "$disk"
-  cp -r tools/kube/node/. "$disk"
+  cp -R tools/kube/node/. "$disk"
   echo "kubernetesVersion: $("$LIFEBOAT_KUBE_ASSETS/kubeadm" version -o short)" >>"$disk/etc/kubeadm.yaml"
   echo node1 >"$disk/etc/hostname"
   echo '127.0.0.1 localhost node1' >"$disk/etc/hosts"
@@ -99,7 +99,7 @@ begin_node() {
     { tail -n 40 "$NODE/kubeadm.log" >&2; return 1; }
   KUBECONFIG=$disk/etc/kubernetes/admin.conf
   export KUBECONFIG
-  /usr/bin/python3 tools/kube/dns.py "$KUBECONFIG" 10.200.0.1 >"$NODE/dns.log" 2>&1 &
+  PYTHONPATH=$LIFEBOAT_HELM python3 tools/kube/dns.py "$KUBECONFIG" 10.200.0.1 >"$NODE/dns.log" 2>&1 &
   until_true 120 'the node is ready' kubectl wait node/node1 --for condition=Ready --timeout=1s
 }
 

@@ -383,7 +383,7 @@ is_gone etcdbackup stuck || fail 'it is still there'
 say 'without an operator, objects can be deleted; those whose policy is Delete wait for one, or are let go by hand'
 
 rolled_out() { kubectl rollout status "$(kubectl get deployment -l app.kubernetes.io/component=operator -o name)" --timeout=1s; }
-helm() { PYTHONPATH=$LIFEBOAT_HELM /usr/bin/python3 tools/test/helm.py "$KUBECONFIG" prod "$@" >"$work/helm.log" || fail "$(cat "$work/helm.log")"; }
+helm() { PYTHONPATH=$LIFEBOAT_HELM python3 tools/test/helm.py "$KUBECONFIG" prod "$@" >"$work/helm.log" || fail "$(cat "$work/helm.log")"; }
 values='"namespaced": true, "crds": {"install": false}, "image": {"repository": "localhost/lifeboat", "tag": "test"}'
 kubectl create namespace other >/dev/null
 kubectl apply -f - >/dev/null <<YAML

@@ -57,7 +57,7 @@ in_store() {
   AWS_ACCESS_KEY_ID=key AWS_SECRET_ACCESS_KEY=a-secret "$binary" "$@" \
     --repo "s3://backups/snapshots?endpoint=http://$host:8333&region=us-east-1"
 }
-helm() { PYTHONPATH=$LIFEBOAT_HELM /usr/bin/python3 tools/test/helm.py "$KUBECONFIG" snapshots "$@" >/dev/null; }
+helm() { PYTHONPATH=$LIFEBOAT_HELM python3 tools/test/helm.py "$KUBECONFIG" snapshots "$@" >/dev/null; }
 
 # --- 1. without CRDs
 kubectl apply --server-side -f deploy/operator/base/crds.yaml >/dev/null

@@ -47,7 +47,7 @@ lay_out_files() {
   gzip -9n "$share"/man/man1/*
   write_file "$share/doc/lifeboat/copyright" <"$licences"
   # The runbook must be at hand when nothing else can be reached.
-  cp -r --no-preserve=mode README.md CHANGELOG.md SECURITY.md docs "$share/doc/lifeboat"
+  cp -R --no-preserve=mode README.md CHANGELOG.md SECURITY.md docs "$share/doc/lifeboat"
 }
 
 build_deb() {
@@ -65,7 +65,7 @@ build_deb() {
 
 build_rpm() {
   lay_out_files "$work/rpm" site-functions
-  cp -r deploy/packages "$work/scripts" # rpmbuild takes no blank in their path
+  cp -R deploy/packages "$work/scripts" # rpmbuild takes no blank in their path
   rpmbuild -bb --quiet --target "$machine-linux" --define "_topdir $work/rpmbuild" --define "_dbpath $work/rpmdb" \
     --define "lifeboat_version $package_version" --define "lifeboat_tree $work/rpm" \
     --define "lifeboat_scripts $work/scripts" deploy/packages/lifeboat.spec >&2

@@ -54,7 +54,7 @@ done
 
 "$root/tools/release/image-index.py" "$release/lifeboat-$version-image.oci.tar" "$version" "${images[@]}"
 
-cp -r --no-preserve=mode "$root/charts/lifeboat" "$work/"
+cp -R --no-preserve=mode "$root/charts/lifeboat" "$work/"
 [ -z "${IMAGE_REPOSITORY:-}" ] ||
   sed -i "/^  # A \.invalid name/d; s|^  repository: lifeboat\.invalid/.*|  repository: $IMAGE_REPOSITORY|" "$work/lifeboat/values.yaml"
 tar -C "$work" --sort=name --owner=0 --group=0 --exclude-ignore=.helmignore -czf "$release/lifeboat-$version-chart.tgz" lifeboat

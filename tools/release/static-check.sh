@@ -75,7 +75,7 @@ expect 0 by-dns.example 'modules of nsswitch.conf that are not there are passed 
 expect 4 unknown.example 'with them too, an unknown name is an error'
 
 # Modules that are there, but of another glibc: loading one ends the process (tools/release/static-names.c).
-cp -r "${LIFEBOAT_FOREIGN_NSS:?}/usr" "$root/usr"
+cp -R "${LIFEBOAT_FOREIGN_NSS:?}/usr" "$root/usr"
 ln -s usr/lib "$root/lib"
 ln -s usr/lib64 "$root/lib64"
 ls "$root"/usr/lib/*/libnss_myhostname.so.2 >/dev/null

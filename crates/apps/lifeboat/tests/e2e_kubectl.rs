@@ -27,7 +27,7 @@ fn kubectl(kubeconfig: &Path, line: &str) -> Run {
 }
 
 fn helm(kubeconfig: &Path, arguments: &[&str]) -> Run {
-    let mut command = Command::new("/usr/bin/python3");
+    let mut command = Command::new("python3");
     command.arg("../../../tools/test/helm.py").arg(kubeconfig);
     command.env("KUBECACHEDIR", kubeconfig.with_extension("cache"));
     Run::of(command.args(arguments).env("PYTHONPATH", from_environment("LIFEBOAT_HELM"))).ok()

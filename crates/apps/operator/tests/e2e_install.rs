@@ -51,7 +51,7 @@ fn apply(server: &KubeApi, how: &str, what: &str) {
 }
 
 fn helm<'a>(server: &KubeApi, words: impl IntoIterator<Item = &'a str>) -> Result<String, String> {
-    let mut command = Command::new("/usr/bin/python3");
+    let mut command = Command::new("python3");
     command
         .env("PYTHONPATH", from_environment("LIFEBOAT_HELM"))
         .arg("tools/test/helm.py")

@@ -68,7 +68,7 @@ impl Emulator {
     #[track_caller]
     pub fn start_moto() -> Self {
         let port = Port::take();
-        let mut command = Command::new("/usr/bin/python3");
+        let mut command = Command::new("python3");
         command.args(["-m", "moto.server", "-H", "127.0.0.1", "-p", &port.number.to_string()]);
         command.env("PYTHONPATH", from_environment("LIFEBOAT_MOTO")).envs(Identity::Admin.env());
         let emulator = Self::start("moto", Provider::Amazon, command, port);

@@ -22,7 +22,7 @@ impl MockStore {
     pub fn start(rules: serde_json::Value) -> Self {
         let folder = tempfile::tempdir().expect("a temporary folder can be made");
         let port = Port::take();
-        let mut command = Command::new("/usr/bin/python3");
+        let mut command = Command::new("python3");
         command.args(["-c", include_str!("mock_store.py"), &port.number.to_string()]);
         command.envs(Identity::Admin.env()).current_dir(&folder);
         let log = folder.path().join("log");

@@ -87,7 +87,7 @@ impl World {
     }
 
     fn helm_command(&self) -> Command {
-        let mut command = Command::new("/usr/bin/python3");
+        let mut command = Command::new("python3");
         command.arg("../../../tools/test/helm.py").arg(self.plane.kubeconfig());
         command.env("PYTHONPATH", from_environment("LIFEBOAT_HELM"));
         command.env("KUBECACHEDIR", self.directory.path().join("cache"));
