@@ -33,8 +33,8 @@ modules=(
 # use PATH@VERSION SOURCE: takes that module from a copy of the directory SOURCE.
 use() {
   local path=${1%@*} copy=$work/modules/${1//[\/@]/_}
-  cp -r --no-preserve=mode "$2" "$copy"
-  printf 'module %s\ngo 1.26.0\n' "$path" >"$copy/go.mod"
+  cp -R --no-preserve=mode "$2" "$copy"
+  printf 'module %s\ngo 1.27.0\n' "$path" >"$copy/go.mod"
   go mod edit -require="$1" -replace="$path=$copy"
 }
 

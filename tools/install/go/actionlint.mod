@@ -1,9 +1,9 @@
 // Checks the GitHub Actions workflow: tools/install/go-programs.sh builds it.
 module lifeboat/actionlint
 
-go 1.26.0
+go 1.27.0
 
-toolchain go1.26.11
+toolchain go1.27.5
 
 tool github.com/rhysd/actionlint/cmd/actionlint
 

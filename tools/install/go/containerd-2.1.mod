@@ -1,9 +1,9 @@
 // No stable Debian release has containerd 2: tools/install/go-programs.sh builds it.
 module lifeboat/containerd
 
-go 1.26.0
+go 1.27.0
 
-toolchain go1.26.11
+toolchain go1.27.5
 
 tool (
 	github.com/containerd/containerd/v2/cmd/containerd

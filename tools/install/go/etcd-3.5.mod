@@ -1,9 +1,9 @@
 // No stable Debian release has this etcd: tools/install/go-programs.sh builds it.
 module lifeboat/etcd
 
-go 1.26.0
+go 1.27.0
 
-toolchain go1.26.11
+toolchain go1.27.5
 
 tool (
 	go.etcd.io/etcd/etcdctl/v3

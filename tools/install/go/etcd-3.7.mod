@@ -1,9 +1,9 @@
 // Debian has no such etcd: tools/install/go-programs.sh builds it.
 module lifeboat/etcd
 
-go 1.26.0
+go 1.27.0
 
-toolchain go1.26.11
+toolchain go1.27.5
 
 tool (
 	go.etcd.io/etcd/etcdctl/v3
@@ -12,7 +12,7 @@ tool (
 )
 
 require (
-	go.etcd.io/etcd/etcdctl/v3 v3.7.4
-	go.etcd.io/etcd/etcdutl/v3 v3.7.4
-	go.etcd.io/etcd/server/v3 v3.7.4
+	go.etcd.io/etcd/etcdctl/v3 v3.7.5
+	go.etcd.io/etcd/etcdutl/v3 v3.7.5
+	go.etcd.io/etcd/server/v3 v3.7.5
 )

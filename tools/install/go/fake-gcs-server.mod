@@ -1,9 +1,9 @@
 // Debian has no emulator of Google Cloud Storage: tools/install/go-programs.sh builds this one.
 module lifeboat/fake-gcs-server
 
-go 1.26.0
+go 1.27.0
 
-toolchain go1.26.11
+toolchain go1.27.5
 
 tool github.com/fsouza/fake-gcs-server
 

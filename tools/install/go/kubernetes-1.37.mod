@@ -5,9 +5,9 @@
 // -X k8s.io/client-go/pkg/version.gitVersion=v1.37.2
 module lifeboat/kubernetes
 
-go 1.26.0
+go 1.27.0
 
-toolchain go1.26.11
+toolchain go1.27.5
 
 tool (
 	k8s.io/kubernetes/cmd/kube-apiserver

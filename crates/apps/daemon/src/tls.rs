@@ -78,5 +78,5 @@ fn read_pair(ServerTls { cert, key }: &ServerTls) -> Result<Arc<CertifiedKey>, T
 }
 
 fn provider() -> Arc<rustls::crypto::CryptoProvider> {
-    Arc::new(rustls::crypto::ring::default_provider())
+    Arc::new(userfile::tls::crypto_provider())
 }

@@ -26,7 +26,7 @@ struct Workspace {
 
 impl Workspace {
     fn new() -> Self {
-        let key = age::x25519::Identity::generate();
+        let key = testbed::generate_age_key();
         let this =
             Self { dir: tempfile::tempdir().unwrap(), recipient: key.to_public().to_string() };
         this.write(".", &[&format!("identity={}", key.to_string().expose_secret())]);

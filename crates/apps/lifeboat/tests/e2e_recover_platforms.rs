@@ -218,7 +218,7 @@ fn a_member_is_exported_where_its_files_are() {
 #[test]
 fn a_procedure_names_the_key_and_the_files_and_reports_the_point_once() {
     let dir = create_backups();
-    let (dir, key) = (dir.path(), age::x25519::Identity::generate().to_public());
+    let (dir, key) = (dir.path(), testbed::generate_age_key().to_public());
     let backup =
         "lifeboat backup --repo sealed --cluster c --from-file 'a b.db' --include host/etc";
     shell(dir, &format!("{backup} --recipient {key}")).ok();

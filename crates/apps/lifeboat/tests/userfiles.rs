@@ -170,7 +170,7 @@ fn e2e_an_identity_is_never_shown_whatever_happened_to_it() {
     try_all(&folder, &keys, &[secret], |file| lifeboat().run([&verify[..], &[file]].concat()));
     try_all(&folder, &keys, &[secret], |file| backup(&["--recipients-file", file]));
     for given in
-        [&keys, &format!("{} {}", recipient.trim(), &keys), &format!("AGE-SECRET-KEY-1{secret}")]
+        [&keys, &format!("{} {keys}", recipient.trim()), &format!("AGE-SECRET-KEY-1{secret}")]
     {
         let runs =
             [backup(&["--recipient", given]), lifeboat().run([&verify[..], &[given]].concat())];

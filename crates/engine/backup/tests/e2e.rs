@@ -88,7 +88,7 @@ fn a_live_cluster_goes_into_two_repositories_and_every_member_agrees() {
         // All members have it then, the one that is asked for its snapshot too.
         let known = cluster.common_hashkv(revision);
         let folder = tempfile::tempdir().unwrap();
-        let key = age::x25519::Identity::generate();
+        let key = testbed::generate_age_key();
         let mut recipients = Recipients::none();
         recipients.add(&key.to_public().to_string()).unwrap();
         let mut identities = Identities::none();

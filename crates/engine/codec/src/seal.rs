@@ -14,6 +14,8 @@
 //! * No error and no `Debug` shows a secret.
 //! * Memory is bounded: by [`HEADER_BYTES_MAX`], and by [`WORK_FACTOR_MAX`] for passphrases.
 
+#![expect(deprecated, reason = "stored backups and earlier releases use X25519 keys")]
+
 use crate::shared_key::SharedKey;
 use advice::{Advice, Explain, FailureKind, advise};
 use age::armor::ArmoredReader;

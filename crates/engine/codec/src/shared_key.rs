@@ -5,6 +5,8 @@
 //! same recipients, and each payload's key is derived with its own random nonce, so no key and
 //! nonce repeat. The age crate cannot reuse a header, so the payload is written here.
 
+#![expect(deprecated, reason = "stored backups and earlier releases use X25519 keys")]
+
 use crate::seal::{SealError, Sealer, read_header};
 use age::secrecy::ExposeSecret;
 use age_core::format::{FileKey, Stanza};

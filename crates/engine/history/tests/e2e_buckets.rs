@@ -242,7 +242,7 @@ async fn an_unencrypted_capture_does_not_continue_in_an_encrypted_replacement() 
     rig.run_until_surveyed().await;
     rig.empty_bucket().await;
     let mut target = rig.job.target.clone();
-    let (key, mut keys) = (age::x25519::Identity::generate().to_string(), Identities::none());
+    let (key, mut keys) = (testbed::generate_age_key().to_string(), Identities::none());
     keys.add(age::secrecy::ExposeSecret::expose_secret(&key), "the test").unwrap();
     target.encoding.recipients = keys.recipients();
     rig.back_up(target).await;

@@ -76,7 +76,7 @@ impl Archive {
         use age::secrecy::ExposeSecret;
         let (folder, mut identities) = (tempfile::tempdir().unwrap(), Identities::none());
         identities
-            .add(age::x25519::Identity::generate().to_string().expose_secret(), "the test")
+            .add(testbed::generate_age_key().to_string().expose_secret(), "the test")
             .unwrap();
         let (store, encoding) = (
             Store::local(folder.path()),
@@ -537,7 +537,7 @@ async fn a_gap_after_the_change_of_a_key_and_other_recipients_are_warned_of() {
     assert_eq!(archive.list_warnings("before:false@400").await, "");
     assert!(archive.list_warnings("before:false@401").await.contains("may be in that range"));
     archive.target.encoding.recipients =
-        age::x25519::Identity::generate().to_public().to_string().parse().unwrap();
+        testbed::generate_age_key().to_public().to_string().parse().unwrap();
     archive.store(400, 450).await;
     assert!(archive.list_warnings("revision:401").await.contains("different recipients"));
 }

@@ -2,9 +2,12 @@
 
 use crate::EncryptError;
 use aes::{Aes128, Aes192, Aes256};
-use aes_gcm::{AeadInPlace, AesGcm, KeyInit, aead::consts::U12};
-use cbc::cipher::{BlockCipher, BlockDecryptMut, BlockEncryptMut, KeyIvInit, block_padding::Pkcs7};
-use crypto_secretbox::XSalsa20Poly1305;
+use aes_gcm::{AeadInOut, AesGcm, KeyInit, aead::consts::U12};
+use cbc::cipher::{
+    BlockCipherDecrypt, BlockCipherEncrypt, BlockModeDecrypt, BlockModeEncrypt, KeyIvInit,
+    block_padding::Pkcs7,
+};
+use crypto_secretbox::{AeadInPlace, KeyInit as _, XSalsa20Poly1305};
 use ring::aead::{AES_128_GCM, AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use ring::rand::{SecureRandom, SystemRandom};
 use userfile::Zeroizing;
@@ -49,10 +52,9 @@ impl Cipher {
             (Self::AesCbc, 24) => open_cbc::<Aes192>(key, nonce, sealed),
             (Self::AesCbc, _) => open_cbc::<Aes256>(key, nonce, sealed),
             (Self::AesGcm, 24) => {
-                let (text, tag) = sealed.split_last_chunk::<TAG_BYTES>()?;
-                let (cipher, mut plain) = (Aes192Gcm::new_from_slice(key).ok()?, text.to_vec());
-                let tag = tag.into();
-                cipher.decrypt_in_place_detached(nonce.into(), etcd_key, &mut plain, tag).ok()?;
+                let cipher = Aes192Gcm::new_from_slice(key).ok()?;
+                let mut plain = sealed.to_vec();
+                cipher.decrypt_in_place(nonce.try_into().ok()?, etcd_key, &mut plain).ok()?;
                 Some(plain)
             }
             (Self::AesGcm, _) => {
@@ -98,8 +100,7 @@ impl Cipher {
             (Self::AesCbc, _) => seal_cbc::<Aes256>(key, nonce, text),
             (Self::AesGcm, 24) => {
                 let cipher = Aes192Gcm::new_from_slice(key).ok()?;
-                let tag = cipher.encrypt_in_place_detached(nonce.into(), etcd_key, &mut text);
-                text.extend_from_slice(&tag.ok()?);
+                cipher.encrypt_in_place(nonce.try_into().ok()?, etcd_key, &mut text).ok()?;
                 Some(text)
             }
             (Self::AesGcm, _) => {
@@ -127,23 +128,23 @@ fn ring_gcm(key: &[u8]) -> Option<LessSafeKey> {
 
 fn open_cbc<C>(key: &[u8], iv: &[u8], sealed: &[u8]) -> Option<Vec<u8>>
 where
-    C: BlockCipher + BlockDecryptMut + KeyInit,
+    C: BlockCipherDecrypt + KeyInit,
 {
     let cipher = cbc::Decryptor::<C>::new_from_slices(key, iv).ok()?;
     let mut plain = sealed.to_vec();
-    let length = cipher.decrypt_padded_mut::<Pkcs7>(&mut plain).ok()?.len();
+    let length = cipher.decrypt_padded::<Pkcs7>(&mut plain).ok()?.len();
     plain.truncate(length);
     has_object_signature(&plain).then_some(plain)
 }
 
 fn seal_cbc<C>(key: &[u8], iv: &[u8], mut text: Vec<u8>) -> Option<Vec<u8>>
 where
-    C: BlockCipher + BlockEncryptMut + KeyInit,
+    C: BlockCipherEncrypt + KeyInit,
 {
     let cipher = cbc::Encryptor::<C>::new_from_slices(key, iv).ok()?;
     let length = text.len();
     text.resize((length + 1).next_multiple_of(BLOCK_BYTES), 0);
-    cipher.encrypt_padded_mut::<Pkcs7>(&mut text, length).ok()?;
+    cipher.encrypt_padded::<Pkcs7>(&mut text, length).ok()?;
     Some(text)
 }
 

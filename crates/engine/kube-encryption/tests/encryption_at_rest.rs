@@ -2,7 +2,7 @@
 
 use advice::{Explain, Means};
 use base64::{Engine, engine::general_purpose::STANDARD};
-use cbc::cipher::{BlockEncryptMut, KeyIvInit, block_padding::Pkcs7};
+use cbc::cipher::{BlockModeEncrypt, KeyIvInit, block_padding::Pkcs7};
 use etcd_schema::{KeyValue, bucket, records};
 use kube_encryption::{DecryptError, EncryptError, KeyName, Keyring, PluginError};
 use serde_json::{Value, json};
@@ -146,7 +146,7 @@ fn kms_v1_reads_the_aescbc_of_old_releases() {
     let key = ring::digest::digest(&ring::digest::SHA256, b"v1");
     let mut buffer = [OBJECT, &[0; 16]].concat();
     let cipher = cbc::Encryptor::<aes::Aes256>::new_from_slices(key.as_ref(), &[1; 16]).unwrap();
-    let text = cipher.encrypt_padded_mut::<Pkcs7>(&mut buffer, OBJECT.len()).unwrap();
+    let text = cipher.encrypt_padded::<Pkcs7>(&mut buffer, OBJECT.len()).unwrap();
     let value = [&b"k8s:enc:kms:v1:vault:\0\x20"[..], &[0; 32], &[1; 16], text].concat();
     assert_eq!(kms("v1", plugin.endpoint(), "60s").decrypt(KEY, &value).unwrap(), OBJECT);
 }

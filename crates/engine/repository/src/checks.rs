@@ -62,7 +62,7 @@ impl CheckShare {
         let same = checks.iter().filter(|check| check.keyless == keyless);
         let same = same.filter_map(|check| Some((check.at, check.share?)));
         let newest = same.filter(|(_, share)| share.of == of).max();
-        let index = newest.map_or(1, |(_, share)| share.index % of.get() + 1);
+        let index = newest.map_or(1, |(_, share)| share.index % of + 1);
         Self { index, of }
     }
 

@@ -216,7 +216,7 @@ impl PrunePlan {
         options: PruneOptions,
     ) -> Result<Self, PruneError> {
         if let Some(source) = listing.pins.unreadable.pop() {
-            return Err(PruneError::Pin { cluster: listing.cluster, source });
+            return Err(PruneError::Pin { cluster: listing.cluster, source: Box::new(source) });
         }
         let mut sets = options.recipients.iter();
         if let Some(newer) = sets.find_map(|own| listing.find_newer_keys(&this_host(), own)) {
@@ -488,7 +488,7 @@ impl Repository {
     ) -> Result<PruneReport, PruneError> {
         let mut listing = self.backups(cluster).await?;
         if let Some(source) = listing.pins.unreadable.pop() {
-            return Err(PruneError::Pin { cluster: listing.cluster, source });
+            return Err(PruneError::Pin { cluster: listing.cluster, source: Box::new(source) });
         }
         let pins = listing.pins.on(id);
         if !pins.is_empty() {

@@ -109,7 +109,7 @@ async fn real(place: &Place, started: Timestamp, recipients: &Recipients) -> Bac
 }
 
 fn keys() -> (Recipients, Identities) {
-    let identity = age::x25519::Identity::generate();
+    let identity = testbed::generate_age_key();
     let mut recipients = Recipients::none();
     recipients.add(&identity.to_public().to_string()).unwrap();
     let mut identities = Identities::none();

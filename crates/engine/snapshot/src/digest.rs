@@ -42,7 +42,7 @@ impl std::str::FromStr for Sha256Digest {
         if hex.len() != 2 * DIGEST_BYTES || !hex.bytes().all(|byte| byte.is_ascii_hexdigit()) {
             return Err(NotADigest);
         }
-        for (byte, digits) in digest.iter_mut().zip(hex.as_bytes().chunks_exact(2)) {
+        for (byte, digits) in digest.iter_mut().zip(hex.as_bytes().as_chunks::<2>().0) {
             let digits = std::str::from_utf8(digits).map_err(|_| NotADigest)?;
             *byte = u8::from_str_radix(digits, 16).map_err(|_| NotADigest)?;
         }

@@ -169,7 +169,7 @@ fn build_tls_config(location: &BucketLocation) -> Result<rustls::ClientConfig, S
             servers.push(certificate);
         }
     }
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(userfile::tls::crypto_provider());
     let builder = rustls::ClientConfig::builder_with_provider(provider.clone())
         .with_safe_default_protocol_versions()
         .expect("ring knows these versions");

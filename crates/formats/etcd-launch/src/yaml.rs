@@ -23,6 +23,7 @@ pub(crate) fn parse_lenient_yaml<T: DeserializeOwned + Default>(
     }
     let options = serde_saphyr::options! {
         duplicate_keys: DuplicateKeyPolicy::LastWins,
+        coerce_quoted_scalars: true,
         with_snippet: false,
     };
     serde_saphyr::from_str_with_options(text, options).map_err(|error| {

@@ -226,7 +226,7 @@ mod tests {
         for revision in (view.compact_revision().0.max(1)..=view.revision.0).map(Revision) {
             let mut replay = BTreeMap::new();
             for change in view.changes().filter(|change| change.revision <= revision) {
-                replay.insert(change.kv.key, Some(change.kv).filter(|_| !change.is_deletion));
+                replay.insert(change.kv.key, (!change.is_deletion).then_some(change.kv));
             }
             let expected: Vec<_> = replay.values().flatten().copied().collect();
             let past = view.at_revision(revision).unwrap();

@@ -367,7 +367,7 @@ impl Planner<'_> {
                 matches!(self.action(id), Some(Action::Create | Action::Finish))
                     && !live.objects.get(id).is_some_and(|owner| refers_to(object::uid(owner)))
             });
-            let source = Some(source).filter(|_| !backup.is_copy);
+            let source = (!backup.is_copy).then_some(source);
             let is_same = object::uid(existing) == object::uid(&it.value);
             let is_equivalent =
                 || is_same || is_rollout_history(&it.id, &it.value) || !differs(it, existing);

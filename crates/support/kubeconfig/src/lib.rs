@@ -51,7 +51,7 @@ fn list_exceptions(no_proxy: &str, server: &Uri) -> String {
 
 fn choose_proxy(server: &Uri, proxy: String, exceptions: String) -> Option<Uri> {
     let url = if proxy.contains("://") { proxy } else { format!("http://{proxy}") };
-    let found = Matcher::builder().all(&url).no(exceptions).build().intercept(server)?;
+    let found = Matcher::builder().all(&url).no(exceptions).build_lossy().intercept(server)?;
     // kube takes credentials from the URL, but also prints the URL of a protocol that it lacks.
     if found.basic_auth().is_some() { url.parse().ok() } else { Some(found.uri().clone()) }
 }

@@ -13,6 +13,15 @@ use rustls::{
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 use std::sync::Arc;
 
+/// The cryptography of all TLS connections.
+#[expect(
+    deprecated,
+    reason = "the replacement, aws-lc-rs, would be a second C library next to ring"
+)]
+pub fn crypto_provider() -> rustls::crypto::CryptoProvider {
+    rustls::crypto::ring::default_provider()
+}
+
 /// Trusts the certificates that the roots have signed, and the `given` certificates themselves.
 ///
 /// Go and OpenSSL accept a server whose own certificate is trusted, but webpki requires a separate

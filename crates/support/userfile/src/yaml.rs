@@ -46,6 +46,8 @@ const NODES_MAX: usize = 2_000_000;
 /// The library's limits refuse a fleet whose clusters share an anchor.
 fn options() -> Options {
     serde_saphyr::options! {
+        // Templates often quote numbers and booleans.
+        coerce_quoted_scalars: true,
         budget: serde_saphyr::budget! {
             enforce_alias_anchor_ratio: false,
             max_nodes: NODES_MAX,
@@ -305,6 +307,11 @@ mod tests {
 
     fn error(text: &str) -> YamlError {
         parse_yaml::<Settings>(text).unwrap_err()
+    }
+
+    #[test]
+    fn numbers_and_booleans_may_be_quoted() {
+        assert_eq!(parse_yaml::<(u32, bool)>("['3', \"true\"]").unwrap(), (3, true));
     }
 
     #[test]

@@ -60,7 +60,7 @@ fn relay(client: TcpStream, server: TcpStream, left: Arc<AtomicU64>, cut: Arc<At
         let mut buffer = [0; 4096];
         while let Ok(read @ 1..) = from_server.read(&mut buffer) {
             let bytes = u64::try_from(read).expect("a buffer's length fits 64 bits");
-            let before = left.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |left| {
+            let before = left.try_update(Ordering::SeqCst, Ordering::SeqCst, |left| {
                 Some(left.saturating_sub(bytes))
             });
             if before.is_ok_and(|before| before < bytes) {

@@ -23,6 +23,7 @@
 //!
 //! Everything here panics with a full account where it cannot go on: its callers are tests.
 
+mod age_key;
 mod client;
 mod cluster;
 mod command;
@@ -56,6 +57,7 @@ mod watchdog;
 mod workload;
 mod writer;
 
+pub use age_key::generate_age_key;
 pub use client::{Client, HashKv, KeyValue};
 pub use cluster::{Cluster, ClusterBuilder, Member, Security};
 pub use command::{Run, Tool, bolt_check};

@@ -92,7 +92,10 @@ impl Client {
         roots.add(CertificateDer::from_pem_file(self.flag("--cacert=")?)?)?;
         let chain = vec![CertificateDer::from_pem_file(self.flag("--cert=")?)?];
         let key = PrivateKeyDer::from_pem_file(self.flag("--key=")?)?;
-        let builder = ClientConfig::builder().with_root_certificates(roots);
+        let provider = Arc::new(userfile::tls::crypto_provider());
+        let builder = ClientConfig::builder_with_provider(provider)
+            .with_safe_default_protocol_versions()?
+            .with_root_certificates(roots);
         let mut config = builder.with_client_auth_cert(chain, key)?;
         config.alpn_protocols = vec![b"h2".to_vec()];
         Ok(Arc::new(config).into())

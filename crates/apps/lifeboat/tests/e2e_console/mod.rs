@@ -30,7 +30,7 @@ struct Site {
 
 impl Site {
     fn at(endpoint: String) -> Self {
-        let identity = age::x25519::Identity::generate();
+        let identity = testbed::generate_age_key();
         let recipient = identity.to_public().to_string();
         let site = Self { directory: tempfile::tempdir().unwrap(), endpoint, recipient };
         fs::write(site.path("key"), identity.to_string().expose_secret()).unwrap();

@@ -84,7 +84,7 @@ impl Site {
 
     /// Writes a new identity to the file `name`, and returns its recipient.
     fn create_identity(&self, name: &str) -> String {
-        let identity = age::x25519::Identity::generate();
+        let identity = testbed::generate_age_key();
         fs::write(self.path(name), identity.to_string().expose_secret()).unwrap();
         identity.to_public().to_string()
     }

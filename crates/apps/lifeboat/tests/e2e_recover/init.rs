@@ -149,7 +149,7 @@ fn existing_backups_are_neither_pruned_nor_hidden_by_an_empty_etcd() {
         cluster.client().put("key", &number.to_string());
         host.ssh(&backup);
     }
-    let key = age::x25519::Identity::generate().to_public();
+    let key = testbed::generate_age_key().to_public();
     let init = format!("lifeboat init --yes --repo /srv/old --recipient {key}");
     host.try_ssh(&init).code_is(6).stderr_has(&["pruning is disabled", "prod is protected"]);
     assert!(host.ssh("lifeboat list").stdout.lines().count() > 10);

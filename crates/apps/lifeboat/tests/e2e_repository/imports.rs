@@ -212,6 +212,7 @@ fn files_that_a_restore_needs_are_kept_encrypted_and_come_back() {
 fn an_encrypted_snapshot_without_compression_is_read_by_every_command() {
     let folder = tempfile::tempdir().unwrap();
     let (keys, plain) = (Keys::make_in(folder.path()), std::fs::read(snapshot()).unwrap());
+    #[expect(deprecated, reason = "Lifeboat encrypts to X25519 keys")]
     let recipient: age::x25519::Recipient = keys.recipient.parse().unwrap();
     let encrypted = age::encrypt(&recipient, &plain).unwrap();
     std::fs::write(folder.path().join("prod.snap.age"), encrypted).unwrap();

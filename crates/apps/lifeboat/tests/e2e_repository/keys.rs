@@ -26,7 +26,7 @@ impl Keys {
     pub(crate) fn make_in(folder: &Path) -> Self {
         let identity = folder.join("identity.txt");
         // In the format of age-keygen, which `./test` does not require.
-        let key = age::x25519::Identity::generate();
+        let key = testbed::generate_age_key();
         let recipient = key.to_public().to_string();
         let text = format!("# public key: {recipient}\n{}\n", key.to_string().expose_secret());
         let mut file = File::options();

@@ -161,7 +161,7 @@ fn a_changed_file_is_stored_without_waiting_for_the_schedule() {
 #[test]
 fn history_that_a_capture_still_encrypts_to_a_replaced_key_is_a_problem() {
     let cluster = start_etcd("production");
-    let [old, new] = [(); 2].map(|()| age::x25519::Identity::generate().to_public().to_string());
+    let [old, new] = [(); 2].map(|()| testbed::generate_age_key().to_public().to_string());
     let settings =
         configure(&cluster, &minutes_ago(60), "FOLDER/disk", "history: {segment-age: 1s}");
     let yaml = fs::read_to_string(settings.file()).unwrap();
@@ -192,7 +192,7 @@ fn history_that_a_capture_still_encrypts_to_a_replaced_key_is_a_problem() {
 #[test]
 fn a_daemon_whose_key_another_host_has_rotated_steps_back_until_it_has_the_new_one() {
     let cluster = start_etcd("production");
-    let [old, new] = [(); 2].map(|()| age::x25519::Identity::generate().to_public().to_string());
+    let [old, new] = [(); 2].map(|()| testbed::generate_age_key().to_public().to_string());
     let settings =
         configure(&cluster, &minutes_ago(60), "FOLDER/disk", "history: {segment-age: 1s}");
     let yaml = fs::read_to_string(settings.file()).unwrap();

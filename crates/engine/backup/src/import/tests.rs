@@ -194,7 +194,7 @@ fn what_is_no_backup_is_said_to_be_none() {
 #[test]
 fn what_age_has_encrypted_is_opened_with_the_identity_and_not_without() {
     let folder = made_by(":");
-    let key = age::x25519::Identity::generate().to_string();
+    let key = testbed::generate_age_key().to_string();
     let mut identities = Identities::none();
     identities.add(key.expose_secret(), "the test").unwrap();
     let recipients = identities.recipients();
@@ -216,7 +216,7 @@ fn age_files_are_read_with_any_compression_or_none() {
     let zip = "import zipfile as z; f = z.ZipFile('in', 'w'); f.write('s.db'); f.close()";
     let zlib = "import zlib; open('in', 'wb').write(zlib.compress(open('s.db', 'rb').read()))";
     let mut identities = Identities::none();
-    let key = age::x25519::Identity::generate();
+    let key = testbed::generate_age_key();
     identities.add(key.to_string().expose_secret(), "the test").unwrap();
     for (command, inner) in [
         ("cp s.db in", &[][..]),

@@ -320,7 +320,7 @@ fn included_files_are_refused_in_plain_and_come_back_from_what_is_encrypted() {
     let error = make(&job).unwrap_err();
     assert_eq!(error.kind(), FailureKind::Refused, "{error:?}");
 
-    let key = age::x25519::Identity::generate();
+    let key = testbed::generate_age_key();
     let mut recipients = Recipients::none();
     recipients.add(&key.to_public().to_string()).unwrap();
     job.targets[0].encoding.recipients = recipients;

@@ -3,11 +3,11 @@
 use std::sync::{Arc, LazyLock};
 
 use ecdsa::Signature;
-use ecdsa::hazmat::{sign_prehashed, verify_prehashed};
-use p521::elliptic_curve::{PublicKey, rand_core::OsRng, sec1::ToEncodedPoint};
+use ecdsa::hazmat::{sign_prehashed_rfc6979, verify_prehashed};
+use p521::elliptic_curve::{PublicKey, sec1::ToSec1Point};
 use p521::pkcs8::DecodePrivateKey;
-use p521::{NistP521, NonZeroScalar, SecretKey};
-use rustls::crypto::{WebPkiSupportedAlgorithms, ring};
+use p521::{NistP521, SecretKey};
+use rustls::crypto::WebPkiSupportedAlgorithms;
 use rustls::sign::{Signer, SigningKey, public_key_to_spki};
 use rustls::{SignatureAlgorithm, SignatureScheme};
 use rustls_pki_types::{
@@ -31,7 +31,7 @@ const WITH_SHA512: &[&dyn SignatureVerificationAlgorithm] = &[
 
 /// The signatures that can be checked: ring's, and those above.
 pub(super) static SIGNATURE_ALGORITHMS: LazyLock<WebPkiSupportedAlgorithms> = LazyLock::new(|| {
-    let of_ring = ring::default_provider().signature_verification_algorithms;
+    let of_ring = userfile::tls::crypto_provider().signature_verification_algorithms;
     // TLS 1.2 does not tie a hash to a curve, so a key on P-521 may sign by the schemes of the other curves there.
     let mapping = of_ring.mapping.iter().map(|&(scheme, known)| match scheme {
         SignatureScheme::ECDSA_NISTP384_SHA384 => {
@@ -83,7 +83,7 @@ impl SignatureVerificationAlgorithm for EcdsaVerifier {
                 let key = PublicKey::<$curve>::from_sec1_bytes(public_key);
                 let key = key.map_err(|_| InvalidSignature)?.to_projective();
                 Signature::<$curve>::from_der(signature)
-                    .and_then(|signature| verify_prehashed(&key, &fit_to_curve(&hash), &signature))
+                    .and_then(|signature| verify_prehashed(&key, &hash, &signature))
                     .map_err(|_| InvalidSignature)
             }};
         }
@@ -111,15 +111,6 @@ impl SignatureVerificationAlgorithm for EcdsaVerifier {
     }
 }
 
-/// Makes a number of the curve's width of a hash, as ECDSA asks: a longer one loses its end, a shorter one gets zeros in front.
-fn fit_to_curve<N: Default + AsMut<[u8]>>(hash: &[u8]) -> N {
-    let mut number = N::default();
-    let width = number.as_mut().len();
-    let taken = width.min(hash.len());
-    number.as_mut()[width - taken..].copy_from_slice(&hash[..taken]);
-    number
-}
-
 /// Reads a client's key, if it is one on P-521.
 pub(super) fn load_p521_key(der: &PrivateKeyDer<'_>) -> Option<Arc<dyn SigningKey>> {
     let secret = match der {
@@ -140,7 +131,7 @@ impl SigningKey for P521Key {
     }
 
     fn public_key(&self) -> Option<SubjectPublicKeyInfoDer<'_>> {
-        let point = self.0.public_key().to_encoded_point(false);
+        let point = self.0.public_key().to_sec1_point(false);
         Some(public_key_to_spki(&alg_id::ECDSA_P521, point))
     }
 
@@ -151,11 +142,8 @@ impl SigningKey for P521Key {
 
 impl Signer for P521Key {
     fn sign(&self, message: &[u8]) -> Result<Vec<u8>, rustls::Error> {
-        // The nonce must be uniform and fresh for each signature, or the signatures give the key away.
-        let nonce = NonZeroScalar::random(&mut OsRng);
-        let hash = fit_to_curve(&Sha512::digest(message));
-        let signed = sign_prehashed::<NistP521, _>(&self.0.to_nonzero_scalar(), *nonce, &hash);
-        let (signature, _) = signed.map_err(|error| rustls::Error::General(error.to_string()))?;
+        let (secret, hash) = (self.0.to_nonzero_scalar(), Sha512::digest(message));
+        let (signature, _) = sign_prehashed_rfc6979::<NistP521, Sha512>(&secret, &hash, &[]);
         Ok(signature.to_der().as_bytes().to_vec())
     }
 

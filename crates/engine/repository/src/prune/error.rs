@@ -13,7 +13,7 @@ pub enum PruneError {
     Changed { id: BackupId, reason: RetentionReason },
     /// A pin cannot be read.
     #[error("cannot read a pin of {cluster}, so the pinned backup is unknown")]
-    Pin { cluster: ClusterName, source: RepositoryError },
+    Pin { cluster: ClusterName, source: Box<RepositoryError> },
     /// What was to be removed is pinned.
     #[error("{id} is pinned as {}", pins.join(", "))]
     Pinned { id: BackupId, pins: Vec<String> },
@@ -32,7 +32,8 @@ impl PruneError {
     pub fn is_unreachable(&self) -> bool {
         match self {
             Self::Changed { .. } | Self::Pinned { .. } | Self::KeysReplaced { .. } => false,
-            Self::Pin { source, .. } | Self::Repository(source) => source.is_unreachable(),
+            Self::Pin { source, .. } => source.is_unreachable(),
+            Self::Repository(source) => source.is_unreachable(),
         }
     }
 }

@@ -21,9 +21,7 @@ const ALL: [&str; 2] = ["after 3", "after 4"];
 
 fn make_keys() -> (Identities, Encoding) {
     let mut identities = Identities::none();
-    identities
-        .add(age::x25519::Identity::generate().to_string().expose_secret(), "the test")
-        .unwrap();
+    identities.add(testbed::generate_age_key().to_string().expose_secret(), "the test").unwrap();
     let encoding = Encoding { recipients: identities.recipients(), ..Encoding::default() };
     (identities, encoding)
 }

@@ -69,8 +69,9 @@ impl<'a> Tree<'a> {
     /// Wraps a database whose pages and records are verified.
     pub(super) fn of_backup(db: Db<'a>) -> Self {
         let meta = Meta::of(&db).unwrap_or_default();
-        let (gaps, index) =
-            (vec![read_revision(&db).unwrap_or(1)..=i64::MAX], meta.consistent_index);
+        let later_revisions = read_revision(&db).unwrap_or(1)..=i64::MAX;
+        let gaps = vec![later_revisions];
+        let index = meta.consistent_index;
         Self { pages: None, root: Some(db), meta, leaves: Vec::new(), gaps, index }
     }
 

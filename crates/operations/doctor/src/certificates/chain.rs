@@ -1,7 +1,7 @@
 //! Judges certificates as Go does. In doubt, a certificate is accepted.
 
-use rustls::crypto::ring::default_provider;
 use std::net::IpAddr;
+use userfile::tls::crypto_provider;
 use x509_parser::{
     certificate::X509Certificate,
     extensions::{GeneralName, ParsedExtension},
@@ -60,7 +60,7 @@ fn has_signed(issuer: &X509Certificate<'_>, subject: &X509Certificate<'_>) -> bo
     let is_verified = || {
         let key = &issuer.public_key().subject_public_key.data;
         let (signed, signature) = (subject.tbs_certificate.as_ref(), &subject.signature_value.data);
-        let mut algorithms = default_provider().signature_verification_algorithms.all.iter();
+        let mut algorithms = crypto_provider().signature_verification_algorithms.all.iter();
         algorithms.any(|algorithm| algorithm.verify_signature(key, signed, signature).is_ok())
     };
     issuer.subject().as_raw() == subject.issuer().as_raw()

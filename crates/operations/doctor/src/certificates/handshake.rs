@@ -7,7 +7,6 @@ use hosts::discover::host_of_url;
 use rustls::{
     ClientConfig, ClientConnection, DigitallySignedStruct, Error, SignatureScheme,
     client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
-    crypto::ring::default_provider,
 };
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 use std::{
@@ -18,6 +17,7 @@ use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
 };
+use userfile::tls::crypto_provider;
 
 const TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -32,7 +32,7 @@ async fn shake_hands(url: &str, recorder: &Arc<Recorder>) -> Option<()> {
     let address = url.trim_start_matches("https://").split('/').next()?;
     let host = host_of_url(&format!("https://{address}"))?;
     let port = address.rsplit_once(':').and_then(|(_, port)| port.parse().ok());
-    let config = ClientConfig::builder_with_provider(Arc::new(default_provider()));
+    let config = ClientConfig::builder_with_provider(Arc::new(crypto_provider()));
     let config = config.with_safe_default_protocol_versions().ok()?.dangerous();
     let config = config.with_custom_certificate_verifier(recorder.clone()).with_no_client_auth();
     let mut tls = ClientConnection::new(Arc::new(config), host.clone().try_into().ok()?).ok()?;
@@ -90,7 +90,7 @@ impl ServerCertVerifier for Recorder {
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        let mut schemes = default_provider().signature_verification_algorithms.supported_schemes();
+        let mut schemes = crypto_provider().signature_verification_algorithms.supported_schemes();
         schemes.push(SignatureScheme::ECDSA_NISTP521_SHA512);
         schemes
     }

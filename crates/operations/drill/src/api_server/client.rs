@@ -55,11 +55,10 @@ impl Client {
     ) -> Result<Self, Box<dyn Error>> {
         let mut roots = RootCertStore::empty();
         roots.add(certificate.clone())?;
-        let tls =
-            ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
-                .with_safe_default_protocol_versions()?
-                .with_root_certificates(roots)
-                .with_no_client_auth();
+        let tls = ClientConfig::builder_with_provider(Arc::new(userfile::tls::crypto_provider()))
+            .with_safe_default_protocol_versions()?
+            .with_root_certificates(roots)
+            .with_no_client_auth();
         let http = reqwest::Client::builder().tls_backend_preconfigured(tls);
         let http = http.no_proxy().redirect(Policy::none()).build()?;
         Ok(Self { http, base: format!("https://{address}").parse()?, token })

@@ -95,15 +95,21 @@ macro_rules! word {
 
 word!(
     /// A cluster's name. The user types it before anything is stopped, and folders are named after it.
-    ClusterName, is_cluster_name, Cluster
+    ClusterName,
+    is_cluster_name,
+    Cluster
 );
 word!(
     /// `USER` or `USER:GROUP`, as `chown` has it.
-    Owner, is_owner, Owner
+    Owner,
+    is_owner,
+    Owner
 );
 word!(
     /// A version of etcd that data can be made for.
-    EtcdVersion, is_version, Version
+    EtcdVersion,
+    is_version,
+    Version
 );
 
 /// The name of a cluster that the user has not named.

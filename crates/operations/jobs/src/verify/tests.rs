@@ -10,7 +10,7 @@ use tempfile::TempDir;
 
 fn new_key() -> Identities {
     let mut key = Identities::none();
-    key.add(age::x25519::Identity::generate().to_string().expose_secret(), "the test").unwrap();
+    key.add(testbed::generate_age_key().to_string().expose_secret(), "the test").unwrap();
     key
 }
 

@@ -122,7 +122,7 @@ impl AgentAnswer {
             Some(held) => (format!("the data on {label}'s disk"), held.lineage()),
             None => return None,
         };
-        let member_id = Some(self.member_id).filter(|_| self.healthy);
+        let member_id = self.healthy.then_some(self.member_id);
         Some(ComparedData { name, member_id, contents, is_of_these_hosts: false })
     }
 }

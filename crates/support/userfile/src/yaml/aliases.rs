@@ -19,17 +19,17 @@ pub(super) fn find_excessive_alias(text: &str) -> Option<(u64, u64)> {
     // A syntax error is reported when the text is read.
     for (event, span) in Parser::new_from_str(text).map_while(Result::ok) {
         let size = match event {
-            Event::Scalar(..) => 1,
-            Event::SequenceStart(_, anchor, _) | Event::MappingStart(_, anchor, _) => {
-                open.push((anchor, expanded));
+            Event::Scalar { .. } => 1,
+            Event::SequenceStart { anchor_id, .. } | Event::MappingStart { anchor_id, .. } => {
+                open.push((anchor_id, expanded));
                 1
             }
-            Event::SequenceEnd | Event::MappingEnd => {
+            Event::SequenceEnd { .. } | Event::MappingEnd { .. } => {
                 sizes.extend(open.pop().map(|(anchor, start)| (anchor, expanded - start)));
                 continue;
             }
-            Event::Alias(anchor) => {
-                let size = sizes.get(&anchor).copied().unwrap_or(1);
+            Event::Alias { anchor_id, .. } => {
+                let size = sizes.get(&anchor_id).copied().unwrap_or(1);
                 largest = largest.max(Some((size, span.start.line(), span.start.col() + 1)));
                 size
             }

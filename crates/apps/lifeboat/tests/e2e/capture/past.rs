@@ -87,7 +87,7 @@ fn read_versions(cluster: &Cluster, key: &str, source: &str) -> (Vec<String>, Ru
 #[test]
 fn versions_span_encrypted_backups_history_and_a_gap() {
     let cluster = start_cluster();
-    let identity = age::x25519::Identity::generate();
+    let identity = testbed::generate_age_key();
     let secret = age::secrecy::ExposeSecret::expose_secret(&identity.to_string()).to_owned();
     std::fs::write(cluster.folder().join("key"), secret).unwrap();
     let recipient = format!("--recipient {}", identity.to_public());

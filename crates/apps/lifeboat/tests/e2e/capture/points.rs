@@ -157,7 +157,7 @@ fn fill_rejects_another_etcd_with_equal_ids() {
         cluster.start(0);
         write(&cluster, "own", writes_before_base);
         // No command gets the private key.
-        let recipient = format!("--recipient {}", age::x25519::Identity::generate().to_public());
+        let recipient = format!("--recipient {}", testbed::generate_age_key().to_public());
         let fill = |dir: &str| run(&cluster, &format!("history fill {dir}/m1 {recipient}"));
         let capture = || {
             RunningCapture::start(&cluster, &format!("--segment-age 1s {recipient}"))
@@ -180,7 +180,7 @@ fn fill_rejects_another_etcd_with_equal_ids() {
 fn a_new_recipient_brings_a_new_base() {
     let cluster = Cluster::builder(Etcd::V3_6).members(1).security(Security::Plain).start();
     for reason in ["the timeline had no base backup", "encrypted to different recipients"] {
-        let recipient = age::x25519::Identity::generate().to_public();
+        let recipient = testbed::generate_age_key().to_public();
         RunningCapture::start(&cluster, &format!("--recipient {recipient}")).wait_for_line(reason);
     }
 }

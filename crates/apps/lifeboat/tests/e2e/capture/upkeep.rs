@@ -106,7 +106,7 @@ fn a_replay_repeats_a_compaction_that_no_hash_has_reported() {
 #[test]
 fn history_is_filled_from_a_wal_that_reaches_back_to_no_backup() {
     let mut cluster = single(Etcd::V3_5).flag("--max-wals=1").flag("--snapshot-count=5").start();
-    let identity = age::x25519::Identity::generate();
+    let identity = testbed::generate_age_key();
     std::fs::write(cluster.folder().join("key"), identity.to_string().expose_secret()).unwrap();
     let recipient = format!(" --recipient {}", identity.to_public());
     let flags = format!("--segment-age 1s{recipient}");

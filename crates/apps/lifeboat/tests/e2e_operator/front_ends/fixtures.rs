@@ -20,7 +20,8 @@ pub(super) struct Fixtures {
 
 impl Fixtures {
     pub(super) fn create() -> Self {
-        let mut fixtures = Self { etcd: plain(Etcd::V3_5), revision: 0, key: Identity::generate() };
+        let mut fixtures =
+            Self { etcd: plain(Etcd::V3_5), revision: 0, key: testbed::generate_age_key() };
         fixtures.record_upgrade();
         fixtures.revision = fixtures.etcd.revision();
         fixtures.back_up("intact", "");
@@ -96,7 +97,7 @@ impl Fixtures {
     pub(super) fn identity(&self, row: &str) -> Option<String> {
         let key = match row {
             "right key" => self.key.clone(),
-            "wrong key" => Identity::generate(),
+            "wrong key" => testbed::generate_age_key(),
             _ => return None,
         };
         Some(key.to_string().expose_secret().to_owned())

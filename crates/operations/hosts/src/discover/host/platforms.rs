@@ -29,7 +29,7 @@ pub(super) fn installation_of_unit(
     let mut found = Installation::new(platform, host);
     found.config = flag(&["c", "config"]).or(variable("CONFIG_FILE")).unwrap_or(found.config);
     // `gather.sh` prints some settings of the config file and its drop-ins.
-    let config = Some(&found.config).filter(|_| platform.is_rancher()).and_then(|path| {
+    let config = platform.is_rancher().then_some(&found.config).and_then(|path| {
         inventory.platform_configs.get(path).or_else(|| files.request("platform", path))
     });
     let configured = |names: &[&str]| flag(names).or_else(|| find_config_value(config?, names[0]));
