@@ -25,7 +25,7 @@ use crate::{
     keep::Pin,
     layout::backup_folder,
     lease::{BackupRun, Clock, Holder, LeaseError, Terms, WriterLease},
-    listing::{ListedBackup, Listing, UnfitReason, object_name_of},
+    listing::{FallenRevision, ListedBackup, Listing, UnfitReason, object_name_of},
     manifest::{
         Compression, Encryption, FIRST_GENERATION, IncludedFiles, MANIFEST_BYTES_MAX,
         ManifestContent, ManifestObject, ObjectKind, manifest_generation, object_name,
@@ -114,6 +114,8 @@ pub struct CopyReport {
     pub pins_failed: Vec<(String, RepositoryError)>,
     /// Backups that were there before, and are not encrypted to the keys of the options.
     pub with_other_keys: Vec<BackupId>,
+    /// A loss that the destination shows because it has backups which the source no longer knows.
+    pub loss_in_destination: Option<FallenRevision>,
 }
 
 /// Why a backup was not copied.
@@ -252,7 +254,8 @@ pub async fn copy(
     to.refresh_index(cluster, options.clock.now()).await;
     // If the source was reverted, only the destination shows the loss, and no manifest records it.
     if there.lineage.newest.is_some_and(|last| is_unknown_to(&originals, last.backup)) {
-        let _ = Box::pin(to.hold_losses(cluster, options.clock.now())).await;
+        let finding = Box::pin(to.find_and_hold_loss(cluster, options.clock.now()));
+        report.loss_in_destination = finding.await.ok().flatten();
     }
     Ok(report)
 }

@@ -81,6 +81,8 @@ pub struct Lineage {
     pub(crate) newest: Option<BackupSummary>,
     /// When the cluster was last restored or returned to earlier data.
     pub(crate) recovered: Option<Timestamp>,
+    /// The backups whose writers had not seen the backup before them.
+    unaware: Vec<BackupId>,
     /// The position of the last backup that confirms all changes before it.
     confirmed: Option<Timestamp>,
     /// For each backup, the starts of the losses and of the decline that lead to it, oldest first.

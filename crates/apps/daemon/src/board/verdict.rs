@@ -21,14 +21,15 @@ impl PlaceStatus {
         let keeps_failing = self.failed_prunes > 1 && self.settings.prunes;
         evidence.prune_error = self.prune_error.clone().filter(|_| keeps_failing);
         evidence.backup_failure.clone_from(&self.comparison.failure);
-        evidence.capture = self.history.as_ref().map_or(LiveCapture::default(), |it| LiveCapture {
-            latest: it.recorded.and_then(|recorded| recorded.latest),
-            is_current: if it.is_behind(now) {
-                Some(false)
-            } else {
-                it.is_current(now).then_some(true)
-            },
-        });
+        evidence.capture =
+            self.history.as_ref().map_or(LiveCapture::default(), |history| LiveCapture {
+                latest: history.recorded.and_then(|recorded| recorded.latest),
+                is_current: if history.is_behind(now) {
+                    Some(false)
+                } else {
+                    history.is_current(now).then_some(true)
+                },
+            });
         if self.is_store_reachable.is_some() {
             self.verdict = Some(judge(cluster, repository, evidence, &self.settings.expected, now));
         }

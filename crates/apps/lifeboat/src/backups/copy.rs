@@ -124,6 +124,10 @@ impl CopyArgs {
                     unless_interrupted(&interrupt, copy(&from, &to, &cluster, &ids, &options))
                         .await??;
                 let mut failed = tell(context.format, &cluster, &report)?;
+                if let Some(loss) = &report.loss_in_destination {
+                    warning!("in {}: {loss}", to.store().url());
+                    stderr_line!("help: run `lifeboat status` on that repository");
+                }
                 if self.targets.is_empty()
                     && !self.no_history
                     && failed.as_ref().is_none_or(|failed| failed.exit != Exit::Unreachable)

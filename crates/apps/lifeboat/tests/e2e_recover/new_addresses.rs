@@ -131,7 +131,10 @@ fn rehearsal_starts_no_backups() {
     let report = rehearse("--no-backups", "--no-backups was passed", 0).stderr;
     let (_, init) = report.split_once("with the store's credentials: ").expect(&report);
     assert!(init.contains("AWS_ENDPOINT_URL_S3='http://"), "{init}");
-    site.run_on(spare, &format!("{} --yes", init.lines().next().unwrap())).ok();
+    site.run_on(spare, &format!("{} --yes", init.lines().next().unwrap())).code_is(6);
+    // The run has recorded a rehearsal, so the original's timeline is open until the user closes it.
+    let (_, confirm) = report.split_once("close it: ").expect(&report);
+    spare.ssh(&format!("{} --yes && lifeboat status", confirm.lines().next().unwrap()));
     spare.ssh("systemctl is-enabled lifeboat && systemctl is-active lifeboat");
 }
 

@@ -139,7 +139,7 @@ fn render_heading(scope: &Scope, data: &ClusterData) -> Markup {
     };
     let actions = html! {
         @if latest.is_some() {
-            (render_picker(&scope.link("point"), data.status.restorable_until.map(|it| it.time)))
+            (render_picker(&scope.link("point"), data.status.restorable_until.map(|point| point.time)))
             a.button href=(scope.link("objects")) { "Find an object" }
             a.button.primary href=(scope.link("point")) { "Open the latest point" }
         }
@@ -178,7 +178,7 @@ fn render_figures(data: &ClusterData) -> Markup {
     };
     html! {
         dl.stats {
-            (ui::stat("Restorable until", age(until.map(|it| it.time)), source))
+            (ui::stat("Restorable until", age(until.map(|point| point.time)), source))
             (ui::stat("Last backup", age(status.last_backup.map(|it| it.finished)), verified))
             (ui::stat("Recovery time", recovery, drilled))
             (ui::stat("Stored", humanize_bytes(stored), contents))

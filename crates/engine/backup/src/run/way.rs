@@ -61,6 +61,14 @@ pub(super) struct TargetRun<'r, 'j> {
     pub(super) commit: &'r CommitProgress,
 }
 
+/// A committed backup.
+struct Stored {
+    repository: Repository,
+    manifest: Manifest,
+    /// The end of the history, as it was listed before the backup.
+    history: Option<HistoryCatalog>,
+}
+
 impl<'j> TargetRun<'_, 'j> {
     /// Goes it to its end, and tells what came of it.
     pub(super) async fn run(self) -> Result<Manifest, TargetError> {
@@ -68,15 +76,15 @@ impl<'j> TargetRun<'_, 'j> {
         let (cluster, now) = (&self.job.cluster, self.job.options.clock.now());
         match &made {
             // A capture reports neither warning, and each takes many requests.
-            Ok((repository, manifest)) if self.job.options.history_base => {
+            Ok(Stored { repository, manifest, .. }) if self.job.options.history_base => {
                 futures::join!(
                     repository.hold_recorded_losses(manifest, now),
                     repository.refresh_index(cluster, now)
                 );
             }
-            Ok((repository, manifest)) => {
+            Ok(stored @ Stored { repository, manifest, .. }) => {
                 futures::join!(
-                    self.warn_of_lost_data(repository, manifest),
+                    self.warn_of_lost_data(stored),
                     self.warn_of_unmet_needs(repository, manifest),
                     self.warn_if_name_is_doubtful(repository, manifest),
                     repository.refresh_index(cluster, now)
@@ -89,18 +97,24 @@ impl<'j> TargetRun<'_, 'j> {
                 self.watcher.tell(Event::RepositoryFailed { repository, why });
             }
         }
-        made.map(|(_, manifest)| manifest)
+        made.map(|stored| stored.manifest)
     }
 
     /// Credentials that allow only writing cannot show a loss. That is not a failure.
-    async fn warn_of_lost_data(&self, repository: &Repository, manifest: &Manifest) {
+    async fn warn_of_lost_data(&self, stored: &Stored) {
+        let Stored { repository, manifest, history } = stored;
         let (cluster, now) = (&self.job.cluster, self.job.options.clock.now());
         repository.hold_recorded_losses(manifest, now).await;
         let has_loss =
             manifest.lineage.as_ref().is_some_and(|it| it.losses().find_reported().is_some());
-        let fallen = match has_loss {
-            true => repository.backups_by_index(cluster).await.map(|it| it.fallen_revision(now)),
-            false => repository.fallen_revision(cluster, now).await,
+        let needs_history = manifest.may_follow_unrecorded_loss()
+            || history.as_ref().is_some_and(HistoryCatalog::holds_loss);
+        let fallen = if has_loss {
+            repository.backups_by_index(cluster).await.map(|it| it.fallen_revision(now))
+        } else if needs_history {
+            Box::pin(repository.find_and_hold_loss(cluster, now)).await
+        } else {
+            repository.fallen_revision(cluster, now).await
         };
         if let Ok(Some(fallen)) = fallen {
             self.watcher.tell(Event::RevisionFell { repository: self.index, fallen });
@@ -144,7 +158,7 @@ impl<'j> TargetRun<'_, 'j> {
         }
     }
 
-    async fn make_backup(&self) -> Result<(Repository, Manifest), TargetError> {
+    async fn make_backup(&self) -> Result<Stored, TargetError> {
         let mut writer = match select(pin!(self.begin()), pin!(self.reader.given_up())).await {
             Either::Left((writer, _)) => writer?,
             Either::Right(_) => return Err(TargetError::NoSnapshot),
@@ -166,7 +180,7 @@ impl<'j> TargetRun<'_, 'j> {
         }
         // What cannot be given back now ends by itself.
         let _ = writer.lease.release().await;
-        Ok((writer.repository, delivered?))
+        Ok(Stored { repository: writer.repository, manifest: delivered?, history: writer.history })
     }
 
     async fn deliver(&self, writer: &TargetWriter<'j>) -> Result<Manifest, TargetError> {

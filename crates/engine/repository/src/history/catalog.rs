@@ -293,7 +293,8 @@ impl HistoryCatalog {
             timeline.segments = names.segments;
         }
         self.shared = names.others.iter().filter_map(|it| parse_note(&it.path)).collect();
-        self.writers = names.others.iter().filter_map(|it| WriterChange::parse(&it.path)).collect();
+        self.writers =
+            names.others.iter().filter_map(|object| WriterChange::parse(&object.path)).collect();
         self.writers.sort();
         sort_by_last_live(&mut self.timelines, Timestamp::now());
         self

@@ -1,20 +1,20 @@
 //! Holds the points before losses with ordinary pins and marks, which every release respects.
 
-use super::{Loss, Losses, MovedCluster, history::HOLD_PREFIX, name_loss_mark};
+use super::{Evidence, Loss, Losses, history::HOLD_PREFIX, name_loss_mark};
 use crate::{
-    ClusterName, Manifest, Repository, RepositoryError,
+    BackupId, ClusterName, Manifest, Repository, RepositoryError,
     history::{HistoryCatalog, Mark},
     keep::{Pin, PinName},
-    listing::{ListedBackup, Listing},
+    listing::{FallenRevision, ListedBackup, Listing},
 };
 use jiff::Timestamp;
 
 const NOTE: &str = "kept because of a data loss; see `lifeboat status`";
 
-/// The start of the names that hold the original of a moved cluster. Release 1.2 would remove
-/// them if they had the prefix of losses.
+/// The start of the names that hold a timeline which release 1.2 does not know to be open. It would
+/// remove them if they had the prefix of losses.
 const ORIGINAL_PREFIX: &str = "lifeboat-original-";
-const ORIGINAL_NOTE: &str = "kept because later backups may be of a copy; see `lifeboat status`";
+const ORIGINAL_NOTE: &str = "kept because its timeline is open; see `lifeboat status`";
 
 /// The changes that make the stored pins and marks match the losses.
 #[derive(Debug, Default)]
@@ -43,12 +43,12 @@ impl Holds {
                 (name_loss_mark(it.timeline, it.revision), Mark::new(it.timeline, it.revision, now))
             })
             .collect();
-        if let Some(MovedCluster { original, .. }) = listing.find_open_move(None) {
+        let stretches = catalog.list_stretches(listing);
+        for original in list_originals(listing, &losses) {
             let name: PinName =
                 format!("{ORIGINAL_PREFIX}{original}").parse().expect("it is a valid name");
             let (note, by) = (ORIGINAL_NOTE.to_owned(), "lifeboat".to_owned());
             pins.push((name.clone(), Pin::new(original, Some(note), Some(by), now)));
-            let stretches = catalog.list_stretches(listing);
             if let Some(end) = stretches.iter().rfind(|stretch| stretch.has_base(original)) {
                 marks.push((name, Mark::new(end.timeline.start.id, end.revisions.last, now)));
             }
@@ -90,6 +90,19 @@ impl Holds {
         }
         Ok(())
     }
+}
+
+/// The last backup before a move, and before each loss that release 1.2 does not detect.
+fn list_originals(listing: &Listing, losses: &Losses) -> Vec<BackupId> {
+    let is_new = |loss: &&Loss| {
+        let after = listing.get(loss.after.backup).and_then(|after| after.manifest.history);
+        loss.evidence == Evidence::RestoreOrigin
+            || after.is_some_and(|seen| seen.differs)
+            || listing.lineage.unaware.contains(&loss.after.backup)
+    };
+    let lost = losses.list_open().filter(is_new).filter_map(|loss| listing.find_last_before(loss));
+    let moved = listing.find_open_move(None).map(|moved| moved.original);
+    lost.map(ListedBackup::id).chain(moved).collect()
 }
 
 /// Makes the holds among `stored` equal to `wanted`. Returns the added and the removed ones.
@@ -168,5 +181,36 @@ impl Repository {
         let mut listing = self.backups(cluster).await?;
         let mut catalog = self.history(cluster).await?;
         Holds::plan(&mut listing, &mut catalog, now).store(self, cluster).await
+    }
+
+    /// Returns the loss that backups and history show together, and holds it if the store allows.
+    pub async fn find_and_hold_loss(
+        &self,
+        cluster: &ClusterName,
+        now: Timestamp,
+    ) -> Result<Option<FallenRevision>, RepositoryError> {
+        let mut listing = self.backups(cluster).await?;
+        let mut catalog = self.history(cluster).await?;
+        let holds = Holds::plan(&mut listing, &mut catalog, now);
+        // The next backup or prune stores them.
+        let _ = holds.store(self, cluster).await;
+        Ok(listing.find_fall(&holds.losses, now))
+    }
+}
+
+impl HistoryCatalog {
+    /// Whether a mark holds the point before a loss other than a mass deletion.
+    pub fn holds_loss(&self) -> bool {
+        self.marks.iter().any(|(name, mark)| {
+            name.to_string().starts_with(HOLD_PREFIX) && mark.keys_before_deletion.is_none()
+        })
+    }
+}
+
+impl Manifest {
+    /// Whether it may follow a loss that its own record cannot show, because that takes history.
+    pub fn may_follow_unrecorded_loss(&self) -> bool {
+        let assumes_latest = self.etcd.profile.as_ref().is_some_and(|data| data.assumes_latest);
+        self.is_behind_history() || self.is_first_after_restore() && assumes_latest
     }
 }

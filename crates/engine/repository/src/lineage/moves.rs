@@ -111,9 +111,9 @@ impl Listing {
             (&self.get(moved.original)?.manifest, &self.get(moved.first)?.manifest);
         let restore = first.etcd.profile.as_ref().and_then(|profile| profile.restore);
         let manifests = self.backups.iter().map(|backup| &backup.manifest);
-        let own = manifests.filter(|it| host.is_some() && it.host.as_deref() == host);
+        let own = manifests.filter(|backup| host.is_some() && backup.host.as_deref() == host);
         let own = own.filter(|backup| backup.host_address.is_none_or(is_local));
-        let is_possible = restore.is_some_and(|it| it.from < original.etcd.revision)
+        let is_possible = restore.is_some_and(|origin| origin.from < original.etcd.revision)
             || own.map(Manifest::position).any(|time| time < first.position());
         is_possible.then_some(moved)
     }

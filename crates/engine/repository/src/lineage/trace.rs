@@ -61,23 +61,13 @@ pub(super) struct Tracer<'a> {
     /// All backups that were added.
     seen: Vec<&'a Manifest>,
     state: LineageState,
-    /// The backups whose writers had not seen the backup before them.
-    unaware: Vec<BackupId>,
     lineage: Lineage,
 }
 
 impl<'a> Tracer<'a> {
     pub(super) fn new(confirmed: Vec<(BackupId, Timestamp)>, annotations: Annotations) -> Self {
         let (state, lineage) = Default::default();
-        Self {
-            confirmed,
-            annotations,
-            lines: Vec::new(),
-            seen: Vec::new(),
-            state,
-            unaware: Vec::new(),
-            lineage,
-        }
+        Self { confirmed, annotations, lines: Vec::new(), seen: Vec::new(), state, lineage }
     }
 
     pub(super) fn state(&self) -> &LineageState {
@@ -168,12 +158,15 @@ impl<'a> Tracer<'a> {
     fn adopt_record(&mut self, backup: &Manifest, recorded: &LineageState) {
         let known = backup.previous.map(BackupId::started);
         if self.seen.last().is_some_and(|last| known < Some(last.id.started())) {
-            self.unaware.push(backup.id);
+            self.lineage.unaware.push(backup.id);
         }
         let own = std::mem::replace(&mut self.state, recorded.clone());
         for loss in own.losses.0 {
             let is_recorded = recorded.losses.0.iter().any(|other| other.after == loss.after);
-            if loss.is_certain() && self.unaware.contains(&loss.after.backup) && !is_recorded {
+            if loss.is_certain()
+                && self.lineage.unaware.contains(&loss.after.backup)
+                && !is_recorded
+            {
                 self.state.losses.add(loss);
             }
         }

@@ -112,6 +112,7 @@ withhold() {
   [ "$lacks_password" = false ] || init="$init --user USER:PASSWORD"
   echo "help: unless this is a rehearsal, make sure that the original cluster is stopped"
   echo "help: then start the backups on that host, as root with the store's credentials:$init"
+  echo "help: at a new address, the original's timeline is still open then; close it: lifeboat confirm --cluster $cluster"
 }
 
 # History takes a moment to start.

@@ -100,7 +100,10 @@ fn backup_of_an_older_disk_that_has_passed_history_does_not_hide_it() {
         |with: &Cluster| run(&original, &format!("status {}", with.connection_flags().join(" ")));
     assert!(!compare(&original).stdout.contains("cluster_changed"));
     assert!(compare(&image).code_is(1).stdout.contains("cluster_changed"));
-    back_up(&original, &image);
+    let back_up_image = format!("backup {}", image.connection_flags().join(" "));
+    for _ in 0..2 {
+        run(&original, &back_up_image).code_is(6).stderr_has(&["went back"]);
+    }
     run(&original, "export latest.db").code_is(5).stderr_has(&[&format!("@{last} ")]);
     assert_eq!(run(&original, "status").code, Some(1));
 
@@ -110,4 +113,25 @@ fn backup_of_an_older_disk_that_has_passed_history_does_not_hide_it() {
     capture.wait_for_line("lacks the recorded revision");
     capture.stop();
     run(&original, "export latest.db").code_is(5).stderr_has(&[&format!("@{last} ")]);
+}
+
+#[test]
+fn copy_from_a_reverted_host_reports_the_loss_in_the_destination() {
+    let mut original = start_cluster();
+    let back_up = |original: &Cluster, source: &Cluster| {
+        run(original, &format!("backup {}", source.connection_flags().join(" "))).ok();
+        run(original, "copy --all --to offsite")
+    };
+    back_up(&original, &original).ok();
+    let mut image = copy_disk(&mut original);
+    let (repository, saved) = (original.folder().join("repo"), original.folder().join("saved"));
+    Run::of(Command::new("cp").arg("-a").args([&repository, &saved])).ok();
+    (0..5).for_each(|number| original.put(&format!("order/{number}"), "value"));
+    back_up(&original, &original).ok();
+
+    std::fs::remove_dir_all(&repository).unwrap();
+    std::fs::rename(&saved, &repository).unwrap();
+    image.start_all();
+    image.put("other", "value");
+    back_up(&original, &image).code_is(6).stderr_has(&["offsite", "lifeboat status"]);
 }

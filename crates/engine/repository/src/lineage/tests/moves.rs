@@ -77,8 +77,11 @@ fn recovery_that_has_not_read_the_repository_leaves_its_later_writes_open() {
         ("save few good restore unasked b confirm b", false),
         ("save few good restore unasked b restore b", false),
     ] {
-        let (site, listing) = run(script);
-        let losses = HistoryCatalog::default().losses(&listing);
+        let (site, mut listing) = run(script);
+        let losses = Holds::plan(&mut listing, &mut HistoryCatalog::default(), site.now()).losses;
+        let pins = listing.pins.on(site.good.unwrap());
+        let is_held = pins.iter().any(|pin| pin.starts_with("lifeboat-original-"));
+        assert_eq!(is_held, is_lost, "{script}");
         let lost = losses.find_certain().map(|loss| loss.before.backup);
         assert_eq!(lost, site.good.filter(|_| is_lost), "{script}");
     }
