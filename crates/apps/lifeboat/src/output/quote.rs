@@ -1,5 +1,7 @@
 //! Strings in double quotes as Go's `%q` writes them, for `-w fields`.
 
+use unicode_properties::{GeneralCategoryGroup, UnicodeGeneralCategory};
+
 /// Quotes `text`; what cannot be printed is escaped.
 pub(crate) fn quote(text: &str) -> String {
     let mut quoted = String::with_capacity(text.len() + 2);
@@ -30,12 +32,10 @@ fn push_escaped(quoted: &mut String, character: char) {
     }
 }
 
-/// Unicode's printable characters. The standard library knows them, but tells only by what it
-/// escapes; a combining character counts when it does not come first.
+/// Go prints letters, marks, numbers, punctuation, symbols and the ASCII space.
 fn is_printable(character: char) -> bool {
-    let mut after_a_letter = String::from("a");
-    after_a_letter.push(character);
-    after_a_letter.escape_debug().last() == Some(character)
+    use GeneralCategoryGroup::{Other, Separator};
+    character == ' ' || !matches!(character.general_category_group(), Separator | Other)
 }
 
 #[cfg(test)]
