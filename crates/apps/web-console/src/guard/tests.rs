@@ -11,7 +11,7 @@ fn status(line: &str, host: &str, headers: &[(&str, &str)]) -> u16 {
     let (method, uri) = line.split_once(' ').unwrap();
     let mut request = Request::builder().method(method).uri(uri).header("host", host);
     for (name, value) in headers {
-        request = request.header(*name, *value);
+        request = request.header(*name, value.as_bytes());
     }
     match guard("right").check(&request.body(Body::empty()).unwrap()) {
         Ok(_) => 200,

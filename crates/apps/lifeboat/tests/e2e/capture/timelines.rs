@@ -256,7 +256,7 @@ fn writes_that_only_history_has_stay_reported_when_the_volume_returns() {
 
     let flags = cluster.connection_flags().join(" ");
     for _ in 0..2 {
-        run(&cluster, &format!("backup {flags}")).ok();
+        run(&cluster, &format!("backup {flags}")).code_is(6);
         run(&cluster, "prune --keep-last 1 --keep-history 1s").ok();
         assert_ne!(run(&cluster, "status").code, Some(0));
         run(&cluster, "export latest.db").code_is(5).stderr_has(&[&format!("@{between} ")]);
@@ -292,7 +292,7 @@ fn loss_stays_reported_after_a_restore_that_omits_the_end_of_history() {
     // A complete restore would end the loss after seven days.
     for round in 0..6 {
         cluster.put("round", &round.to_string());
-        run_at(&clock, &format!("backup {flags}")).ok();
+        run_at(&clock, &format!("backup {flags}")).code_is(6);
         run_at(&clock, "prune --keep-last 1").ok();
         let status = run_at(&clock, "status");
         assert!(status.code != Some(0) && status.stdout.contains("revision_fell"), "{status}");
