@@ -69,6 +69,11 @@ def libraries_of(files: list[str]) -> list[str]:
     return sorted(libraries.union(*map(loader_of, files)))
 
 
+def library_in_image(library: str) -> str:
+    """An image has no ld.so.cache, so a compiler's own libraries must go where the loader searches."""
+    return library if library.startswith(("/lib", "/usr/lib")) else f"/usr/lib/{os.path.basename(library)}"
+
+
 def lifeboat(binary, licences):
     yield entry("lifeboat", 0o755, read(binary))
     yield entry("licences.txt", 0o644, read(licences))
@@ -76,7 +81,7 @@ def lifeboat(binary, licences):
     yield from (entry(name, 0o755) for name in (".local", ".local/state"))
     yield from (entry(name, 0o1777) for name in ("tmp", ".local/state/lifeboat"))
     # The released binary is static and has none; the one that the tests build has.
-    yield from (entry(library, 0o755, read(library)) for library in libraries_of([binary]))
+    yield from (entry(library_in_image(library), 0o755, read(library)) for library in libraries_of([binary]))
     if os.path.exists(CERTIFICATES):
         yield from (entry(name, 0o755) for name in ("etc", "etc/ssl", "etc/ssl/certs"))
         yield entry(CERTIFICATES, 0o644, read(CERTIFICATES))
@@ -86,7 +91,8 @@ def programs(files, guests):
     yield entry("tmp", 0o1777)
     libraries = libraries_of(files + guests)
     for file in [*files, *libraries]:
-        yield entry(file if file in libraries else f"bin/{os.path.basename(file)}", 0o755, read(file))
+        name = library_in_image(file) if file in libraries else f"bin/{os.path.basename(file)}"
+        yield entry(name, 0o755, read(file))
         if os.path.basename(file) == "busybox":
             tools = said_by(file, "--list").split()
             yield from (entry(f"bin/{tool}", 0o777, link="busybox") for tool in tools if tool != "busybox")
