@@ -411,7 +411,8 @@ impl Drop for Host {
 /// The directory of this machine that has the test build of `lifeboat`.
 pub(super) fn build_directory() -> PathBuf {
     let test = std::env::current_exe().expect("/proc is mounted");
-    test.ancestors().nth(2).expect("cargo builds tests in PROFILE/deps").to_owned()
+    let profile = test.ancestors().find(|directory| directory.join(".cargo-lock").exists());
+    profile.expect("cargo builds tests below the profile's directory").to_owned()
 }
 
 fn machine_name(number: u8, host: &str) -> String {
