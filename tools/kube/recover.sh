@@ -32,6 +32,14 @@ Host node1
   GlobalKnownHostsFile /dev/null
   UserKnownHostsFile $work/known_hosts
 CONFIG
+# Deleting the earlier scripts' namespaces after the backup would be a mass deletion, which a recovery refuses.
+# A namespace gets its conditions once its contents have been deleted, except for those with finalizers.
+namespaces_are_emptied() {
+  local pending
+  pending=$(kubectl get namespaces --field-selector status.phase=Terminating \
+    -o 'go-template={{range .items}}{{if not .status.conditions}}{{.metadata.name}} {{end}}{{end}}') && [ -z "$pending" ]
+}
+until_true 120 'the deleted namespaces are emptied' namespaces_are_emptied
 kubectl create configmap before --from-literal=greeting='hello from before' >/dev/null
 backup_began=$(date +%s)
 pki=$NODE/disk/etc/kubernetes/pki/etcd
