@@ -17,6 +17,7 @@
 
 mod attempt;
 mod deletion;
+mod expiry;
 pub mod job;
 pub mod live;
 mod origin;
@@ -89,13 +90,18 @@ pub fn is_synced(backup: &EtcdBackup) -> bool {
     backup.labels().contains_key(SYNCED_LABEL)
 }
 
+/// Whether deleting the object deletes its backup in the store.
+fn owns_stored_backup(backup: &EtcdBackup) -> bool {
+    backup.spec_in_force().deletion_policy == DeletionPolicy::Delete
+        && !is_synced(backup)
+        && !backup.annotations().contains_key(RETAIN_ANNOTATION)
+}
+
 /// Decides what to do about an object. Reads nothing but the object.
 pub fn next_step(backup: &EtcdBackup, now: Timestamp) -> BackupStep {
     let held = backup.finalizers().iter().any(|finalizer| finalizer == FINALIZER);
     let spec = backup.spec_in_force();
-    let owns = spec.deletion_policy == DeletionPolicy::Delete
-        && !is_synced(backup)
-        && !backup.annotations().contains_key(RETAIN_ANNOTATION);
+    let owns = owns_stored_backup(backup);
     if backup.meta().deletion_timestamp.is_some() {
         return match held {
             true if owns => deletion::deletion_blocked_until(backup, now)
@@ -217,7 +223,7 @@ async fn reconcile(
             set_finalizer(&api, &backup, false).await
         }
         BackupStep::DeleteBackup => deletion::delete_with_backup(&context, &api, &backup).await,
-        BackupStep::DeleteObject => delete_object(&api, &backup).await,
+        BackupStep::DeleteObject => expiry::expire(&context, &api, &backup, now).await,
         BackupStep::ReportSpecChange => report_spec_change(&context, &backup, now).await,
     }
 }

@@ -427,3 +427,15 @@ async fn one_backup_is_removed_whatever_a_policy_says_unless_it_is_pinned() {
     let again = place.repository.remove(&place.cluster, new, now()).await.unwrap();
     assert!(again.is_complete() && again.removed.is_empty(), "gone is gone");
 }
+
+#[tokio::test]
+async fn names_show_whether_a_backup_is_still_the_last() {
+    let place = place().await;
+    let is_last = async |id| place.repository.is_last_backup(&place.cluster, id).await.unwrap();
+    let old = place.backup(days_ago(2));
+    assert!(is_last(old).await);
+    let new = place.backup(days_ago(1));
+    assert!(is_last(new).await && !is_last(old).await);
+    place.repository.remove(&place.cluster, new, now()).await.unwrap();
+    assert!(!is_last(new).await);
+}

@@ -15,7 +15,7 @@ use operator::{
     conditions,
 };
 use serde_json::{Value, json};
-use testbed::{Etcd, Run, Tool};
+use testbed::{Etcd, Run, Tool, until};
 
 /// Waits until the condition has that status, and returns its message.
 pub(crate) async fn wait_for_condition(world: &World, kind: &str, is: &str) -> String {
@@ -158,4 +158,65 @@ async fn commands_in_the_report_of_a_mass_deletion_work_as_printed() {
     let (_, confirm) = message.split_once("confirm it: kubectl ").unwrap();
     world.kubectl(&Vec::from_iter(confirm.split(' ')));
     world.wait_for("yearly", "confirmed", |schedule| !has_loss(schedule)).await;
+}
+
+#[tokio::test]
+async fn confirmation_never_names_the_backup_of_a_clone() {
+    let world = World::ready().await;
+    let mut cluster = plain(Etcd::V3_6);
+    cluster.write_sample();
+    let _operator = world.start_operator("a");
+    world.store("s3", "foreign", json!({})).await;
+    let template = backup_of(&cluster.endpoints(), "s3", json!({}));
+    world.make::<EtcdBackupSchedule>("yearly", schedule(template.clone(), json!({}))).await;
+    wait_for_condition(&world, "Protected", "True").await;
+
+    // Another writer stores other data under the same cluster ID.
+    cluster.kill_all();
+    let original = cluster.folder().join("data.old.1");
+    cluster.set_data_aside();
+    cluster.start_all();
+    cluster.put("clone", "write");
+    world.make::<EtcdBackup>("clone", template).await;
+    let foreign = world.wait_for_phase("clone", BackupPhase::Succeeded).await.status.unwrap();
+    cluster.kill_all();
+    std::fs::rename(original, cluster.set_data_aside()).unwrap();
+    cluster.start_all();
+    patch_schedule(&world, json!({ "spec": { "keysKeptElsewhere": true } })).await;
+
+    let message = wait_for_condition(&world, "RevisionFallen", "True").await;
+    let command = format!("adopt-backups={}", foreign.backup.unwrap());
+    assert!(!message.contains(&command), "{message}");
+}
+
+#[tokio::test]
+async fn time_to_live_does_not_delete_the_last_backup() {
+    let world = World::ready().await;
+    let cluster = plain(Etcd::V3_6);
+    let _operator = world.start_operator("a");
+    world.store("s3", "expiry", json!({})).await;
+    let brief = json!({ "ttlSecondsAfterFinished": 0, "deletionPolicy": "Delete" });
+    let template = backup_of(&cluster.endpoints(), "s3", brief);
+    world.make::<EtcdBackup>("first", template.clone()).await;
+    world.wait_for_phase("first", BackupPhase::Succeeded).await;
+    let events = ["get", "events", "-n", &world.namespace, "-o", "jsonpath={.items[*].reason}"];
+    let is_postponed = || world.kubectl(&events).contains("ExpiryPostponed").then_some(());
+    until("the postponed expiry", is_postponed, || world.logs());
+    assert_eq!(world.manifests("expiry").len(), 1);
+
+    cluster.put("later", "write");
+    world.make::<EtcdBackup>("second", template).await;
+    let second = world.wait_for_phase("second", BackupPhase::Succeeded).await.status.unwrap();
+    // Any change of the object repeats the check.
+    world.kubectl(&[
+        "annotate",
+        "-n",
+        &world.namespace,
+        "etcdbackups.lifeboat.dev",
+        "first",
+        "check=now",
+    ]);
+    world.wait_until_gone::<EtcdBackup>("first").await;
+    let left = world.manifests("expiry");
+    assert!(left.len() == 1 && left[0].contains(&second.backup.unwrap()), "{left:?}");
 }

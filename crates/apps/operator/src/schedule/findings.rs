@@ -3,14 +3,14 @@
 mod remedies;
 mod running;
 
-pub(super) use remedies::explain;
+pub(super) use remedies::{explain, write_trigger};
 
 use super::{
     REVISION_FALLEN, ScheduleDecision, TURN,
     apply::ScheduleActions,
     capture::choose_capture_options,
     first_backup::{PreparedState, is_new},
-    has_revision_fallen, parse_cluster_name, parse_times,
+    has_revision_fallen, open_repository, parse_cluster_name, parse_times,
     ready::{READY, conditions_of, has_own_identity},
     recording::RECORDING,
     restore_ready::RecentChecks,
@@ -46,7 +46,8 @@ use std::{
 /// schedule, so this needs no timer.
 const LISTING_AGE_MAX: SignedDuration = SignedDuration::from_hours(1);
 
-/// The same while the cluster is not protected, so that a remedy shows soon.
+/// The same while the cluster is not protected, so that a remedy shows soon. Otherwise, the backups'
+/// names are read this often.
 const UNPROTECTED_LISTING_AGE_MAX: SignedDuration = SignedDuration::from_mins(5);
 
 /// How many workers may be busy with a first listing, which reads all history, or with repeating
@@ -72,6 +73,8 @@ struct Inspection {
     changes: u64,
     /// When the cluster was last probed between two listings.
     probed: Option<Timestamp>,
+    /// When the backups' names were last read between two listings.
+    names_read: Option<Timestamp>,
     /// The last backup for whose sake another one was started.
     replaced: Option<BackupId>,
     has_failed: bool,
@@ -168,6 +171,7 @@ impl ScheduleActions<'_> {
             || last.changes != changes
             || is_outdated
             || Box::pin(self.probe_if_due(&mut last, now)).await
+            || Box::pin(self.has_other_last_backup(&mut last, now)).await
             || (!last.has_failed && last.evidence.has_new_report(&expected, now))
         {
             // Waiting for a store that is known to be down would delay the `Ready` condition.
@@ -225,6 +229,22 @@ impl ScheduleActions<'_> {
         let is_unknown = last.has_failed && uses_own_identity;
         inspections.put(schedule, Inspection { is_protected: verdict.protected, ..last });
         (!is_unknown).then_some(verdict)
+    }
+
+    /// Whether another writer has added a backup or deleted the last one, which no object shows.
+    /// This takes far fewer requests than a listing.
+    async fn has_other_last_backup(&self, last: &mut Inspection, now: Timestamp) -> bool {
+        let known = last.evidence.last_backup.zip(last.names_read.max(last.listed));
+        let Some((backup, checked)) = known else { return false };
+        if now.duration_since(checked) < UNPROTECTED_LISTING_AGE_MAX {
+            return false;
+        }
+        last.names_read = Some(now);
+        // The check of the store reports an outage.
+        let Ok((repository, cluster)) = open_repository(self.context, self.schedule).await else {
+            return false;
+        };
+        repository.is_last_backup(&cluster, backup.name).await.is_ok_and(|is_last| !is_last)
     }
 
     /// Changes whenever the objects show that the repository or the expectations have changed.

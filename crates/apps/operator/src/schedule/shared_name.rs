@@ -1,5 +1,6 @@
 //! Reports backups of different clusters under one name and losses of data, and reads the user's confirmation.
 
+use super::findings::write_trigger;
 use crate::api::{EtcdBackupSchedule, EtcdBackupScheduleStatus};
 use jiff::Timestamp;
 use kube::ResourceExt;
@@ -26,7 +27,7 @@ pub(super) fn find_adopted(schedule: &EtcdBackupSchedule) -> Option<Timestamp> {
 }
 
 /// The command that confirms all backups up to this one.
-pub(super) fn write_confirmation(schedule: &EtcdBackupSchedule, backup: BackupId) -> String {
+fn write_confirmation(schedule: &EtcdBackupSchedule, backup: BackupId) -> String {
     let (namespace, name) = (schedule.namespace().unwrap_or_default(), schedule.name_any());
     format!(
         "kubectl -n {namespace} annotate etcdbackupschedule {name} {ADOPT_ANNOTATION}={backup} --overwrite"
@@ -72,14 +73,26 @@ pub(super) fn describe_loss(
     if !verdict.lines.is_empty() {
         parts.insert(0, LineRow::summarize(name, &verdict.lines));
     }
-    // A capture's base can be the only backup of the present data.
-    let own = find_own_backup(status).filter(|own| own.started() >= fallen.newest.started());
-    let confirm = write_confirmation(schedule, own.unwrap_or(fallen.newest));
-    parts.push(format!("or, if the cluster has the data that you want, confirm it: {confirm}"));
+    let confirm = advise_confirmation(schedule, status, Some(fallen.newest));
+    parts.push(format!("or, if the cluster has the data that you want, {confirm}"));
     Some(parts.join("; "))
 }
 
-pub(super) fn find_own_backup(status: &EtcdBackupScheduleStatus) -> Option<BackupId> {
+/// How to confirm all changes up to the backup `last`. Only a backup of this schedule is named,
+/// because any other may be a clone's.
+pub(super) fn advise_confirmation(
+    schedule: &EtcdBackupSchedule,
+    status: &EtcdBackupScheduleStatus,
+    last: Option<BackupId>,
+) -> String {
+    let is_recent = |own: &BackupId| Some(own.started()) >= last.map(BackupId::started);
+    match find_own_backup(status).filter(is_recent) {
+        Some(own) => format!("confirm it: {}", write_confirmation(schedule, own)),
+        None => format!("take a backup to confirm: {}", write_trigger(schedule, "run")),
+    }
+}
+
+fn find_own_backup(status: &EtcdBackupScheduleStatus) -> Option<BackupId> {
     status.last_success_backup.as_ref()?.parse().ok()
 }
 

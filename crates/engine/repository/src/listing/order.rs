@@ -226,6 +226,17 @@ impl Repository {
         Ok(self.backups(cluster).await?.fallen_revision(now))
     }
 
+    /// Whether this backup exists and none has started later, judging by the names alone.
+    pub async fn is_last_backup(
+        &self,
+        cluster: &ClusterName,
+        backup: BackupId,
+    ) -> Result<bool, RepositoryError> {
+        let names = self.store().folders(&backups_folder(cluster)).await?;
+        let ids = names.iter().filter_map(|name| name.parse::<BackupId>().ok());
+        Ok(ids.filter(|id| id.started() >= backup.started()).eq([backup]))
+    }
+
     /// Whether a backup before `base` has another revision, judging by the names alone.
     pub async fn has_earlier_revision(
         &self,

@@ -4,10 +4,8 @@ use crate::{
     api::{EtcdBackupSchedule, EtcdBackupScheduleStatus},
     help::{in_objects, select_store},
     schedule::{
-        RETAINED, REVISION_FALLEN,
-        ready::READY,
-        recording::RECORDING,
-        shared_name::{find_own_backup, write_confirmation},
+        RETAINED, REVISION_FALLEN, ready::READY, recording::RECORDING,
+        shared_name::advise_confirmation,
     },
 };
 use kube::ResourceExt;
@@ -37,10 +35,7 @@ fn write_remedy(
     let selection = select_store(&namespace, &spec.store_name, &spec.cluster.name);
     let command = |template: &str| selection.complete(template, &[]);
     let back_up = write_trigger(schedule, "run");
-    let confirm = |backup| match backup {
-        Some(backup) => format!("confirm it: {}", write_confirmation(schedule, backup)),
-        None => format!("take a backup to confirm: {back_up}"),
-    };
+    let confirm = |last| advise_confirmation(schedule, status, last);
     match finding.kind {
         FindingKind::NoBackup => format!("see the {READY} condition"),
         FindingKind::ClusterSplit => {
@@ -62,7 +57,7 @@ fn write_remedy(
         }
         FindingKind::ClusterNameShared => format!(
             "if etcd has lost its data, create an EtcdRestore first; otherwise give each cluster its own cluster.name; then, if this cluster keeps the name, {}",
-            confirm(find_own_backup(status))
+            confirm(None)
         ),
         FindingKind::RevisionFell if verdict.fallen.iter().any(|fall| fall.loss.is_some()) => {
             format!("the {REVISION_FALLEN} condition shows how to restore or confirm it")
@@ -124,7 +119,7 @@ fn write_remedy(
 }
 
 /// The command that starts a backup (`run`), a `verify` or a `drill`.
-fn write_trigger(schedule: &EtcdBackupSchedule, task: &str) -> String {
+pub(in crate::schedule) fn write_trigger(schedule: &EtcdBackupSchedule, task: &str) -> String {
     let namespace = schedule.namespace().unwrap_or_default();
     let name = schedule.name_any();
     format!(
