@@ -8,7 +8,7 @@ use data_dir::HistoryPoint;
 use jiff::{SignedDuration, Timestamp};
 use repository::{
     history::{DatedRevision, HistoryCatalog, Standing, Stretch, TimelineHistory},
-    lineage::{Losses, is_bump},
+    lineage::{Losses, Relation, is_bump},
     listing::{ListedBackup, Listing},
 };
 use units::Revision;
@@ -230,6 +230,7 @@ impl HistoryAccess {
                         || first.etcd.revision < other.revisions.last
                             && first.etcd.live_keys <= keys / 2);
             if let Some(own) = own
+                && !is_idle_image(other.timeline)
                 && self.were_both_live(own, other.timeline).await?
             {
                 doubts.push(format!("timeline {} was live at the same time, and {end}", id.number));
@@ -255,6 +256,12 @@ impl HistoryAccess {
         Ok(lasted.last_live().duration_since(ended.last_live()) < OVERLAP_MATTERS
             && self.find_presence(lasted, ended.last_live()).await?.is_live)
     }
+}
+
+/// Whether the timeline started with older data and has recorded no write.
+fn is_idle_image(timeline: &TimelineHistory) -> bool {
+    timeline.start.relation == Some(Relation::RolledBack)
+        && timeline.segments.iter().all(|segment| segment.name.revisions.is_empty())
 }
 
 fn compare_at_time(

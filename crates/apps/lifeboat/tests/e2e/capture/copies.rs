@@ -50,6 +50,24 @@ fn capture_does_not_resume_the_timeline_of_an_older_image() {
 }
 
 #[test]
+fn idle_image_that_runs_next_to_the_original_is_no_loss() {
+    let mut original = start_cluster();
+    let mut image = copy_disk(&mut original);
+    let capture = RunningCapture::start(&original, "--segment-age 1s");
+    write_on(&original, &capture, 1, "since");
+
+    image.start_all();
+    std::fs::create_dir(original.folder().join("image-spool")).unwrap();
+    let flags = "--segment-age 1s --spool-dir image-spool";
+    let of_image = RunningCapture::start_at(&original, &image.endpoints(), flags);
+    capture.wait_for_line("the cluster continues timeline 1");
+    write_on(&original, &capture, 3, "during");
+    of_image.stop();
+    let last = write_on(&original, &capture, 3, "after");
+    assert_eq!(plan(&original, "latest").0, last);
+}
+
+#[test]
 fn backup_of_a_clone_is_not_latest_after_history_is_deleted() {
     let mut original = start_cluster();
     let mut clone = copy_disk(&mut original);
