@@ -79,14 +79,16 @@ pub(super) fn describe_loss(
 }
 
 /// How to confirm all changes up to the backup `last`. Only a backup of this schedule is named,
-/// because any other may be a clone's.
+/// because any other may be a clone's. The first backup after a loss confirms that loss alone, so
+/// an earlier one needs another backup.
 pub(super) fn advise_confirmation(
     schedule: &EtcdBackupSchedule,
     status: &EtcdBackupScheduleStatus,
     last: Option<BackupId>,
 ) -> String {
     let is_recent = |own: &BackupId| Some(own.started()) >= last.map(BackupId::started);
-    match find_own_backup(status).filter(is_recent) {
+    let is_unconfirmed = |own: &BackupId| Some(own.started()) != find_adopted(schedule);
+    match find_own_backup(status).filter(is_recent).filter(is_unconfirmed) {
         Some(own) => format!("confirm it: {}", write_confirmation(schedule, own)),
         None => format!("take a backup to confirm: {}", write_trigger(schedule, "run")),
     }
@@ -136,5 +138,33 @@ impl SharedName {
             "{lines}backups {other} and {latest} of {:?} come from different clusters, so nothing is pruned and a restore must name its point; if etcd has lost its data, restore it first, from the last point before the loss; otherwise give each cluster its own cluster.name; then, or if this cluster replaces the other, let retention prune all existing backups as this cluster's: {confirm}",
             schedule.spec.template.spec.cluster.name
         )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn confirmation_needs_an_own_backup_that_is_recent_and_not_yet_confirmed() {
+        let own = "00000000000000000036-20270101T120000Z";
+        let later = "00000000000000000071-20270101T130000Z";
+        for (last, adopted, names_own) in [(own, "", true), (later, "", false), (own, own, false)] {
+            let schedule: EtcdBackupSchedule = serde_json::from_value(json!({
+                "apiVersion": "lifeboat.dev/v1alpha1", "kind": "EtcdBackupSchedule",
+                "metadata": { "name": "prod", "annotations": { ADOPT_ANNOTATION: adopted } },
+                "spec": { "schedule": "@daily", "template": { "spec": {
+                    "storeName": "s3",
+                    "cluster": { "name": "prod", "endpoints": ["http://etcd:2379"] },
+                } } },
+                "status": { "lastSuccessBackup": own },
+            }))
+            .unwrap();
+            let status = schedule.status.as_ref().unwrap();
+            let advice = advise_confirmation(&schedule, status, last.parse().ok());
+            assert_eq!(advice.contains(own), names_own, "{advice}");
+            assert_eq!(advice.contains("run-now"), !names_own, "{advice}");
+        }
     }
 }
