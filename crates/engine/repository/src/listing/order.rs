@@ -214,8 +214,8 @@ impl Repository {
         cluster: &ClusterName,
         now: Timestamp,
     ) -> Result<Option<FallenRevision>, RepositoryError> {
-        let folders = self.store().folders(&backups_folder(cluster)).await?;
-        let ids = || folders.iter().filter_map(|name| name.parse::<BackupId>().ok());
+        let names = self.list_backup_names(cluster).await?;
+        let ids = || names.iter().copied();
         let latest = latest_start(now);
         // Names have whole seconds, so there can be several of the last one.
         let last = ids().map(BackupId::started).filter(|started| *started <= latest).max();
@@ -232,8 +232,7 @@ impl Repository {
         cluster: &ClusterName,
         backup: BackupId,
     ) -> Result<bool, RepositoryError> {
-        let names = self.store().folders(&backups_folder(cluster)).await?;
-        let ids = names.iter().filter_map(|name| name.parse::<BackupId>().ok());
+        let ids = self.list_backup_names(cluster).await?.into_iter();
         Ok(ids.filter(|id| id.started() >= backup.started()).eq([backup]))
     }
 
@@ -243,9 +242,17 @@ impl Repository {
         cluster: &ClusterName,
         base: BackupId,
     ) -> Result<bool, RepositoryError> {
-        let names = self.store().folders(&backups_folder(cluster)).await?;
-        let mut ids = names.iter().filter_map(|name| name.parse::<BackupId>().ok());
+        let mut ids = self.list_backup_names(cluster).await?.into_iter();
         Ok(ids.any(|id| id.started() <= base.started() && id.at_least() != base.at_least()))
+    }
+
+    /// The names of the cluster's backups, including unfinished ones. No manifest is read.
+    async fn list_backup_names(
+        &self,
+        cluster: &ClusterName,
+    ) -> Result<Vec<BackupId>, RepositoryError> {
+        let folders = self.store().folders(&backups_folder(cluster)).await?;
+        Ok(folders.iter().filter_map(|name| name.parse().ok()).collect())
     }
 }
 
