@@ -61,12 +61,14 @@ fn mounted(kind: &str, option: &str) -> Option<PathBuf> {
 /// Kills every process of a group and of those below it; returns when the last is gone.
 pub(super) fn kill(group: &Path) {
     if std::fs::write(group.join("cgroup.kill"), "1").is_ok() {
-        wait_until(
-            "a killed group is empty",
-            || processes(group).is_empty(),
-            || format!("{group:?}"),
-        );
+        wait_until("a killed group is empty", || !is_populated(group), || format!("{group:?}"));
     }
+}
+
+/// A process that is exiting has left `cgroup.procs`, but still keeps its group from being removed.
+fn is_populated(group: &Path) -> bool {
+    let events = std::fs::read_to_string(group.join("cgroup.events"));
+    events.is_ok_and(|events| events.contains("populated 1"))
 }
 
 /// A watchdog that kills the processes in all groups of a run when this process ends.
@@ -99,8 +101,14 @@ pub(super) fn remove(folder: &Path) {
     list.lines().for_each(|group| remove_tree(Path::new(group)));
 }
 
-/// A group is removed as an empty folder is, although it shows files.
-fn remove_tree(group: &Path) {
+/// Removes the groups that an earlier boot has created below a host's. systemd-nspawn creates its
+/// group of cgroup v1 only if that of v2 is new, so one that is left over fails the boot.
+pub(super) fn clear(group: &Path) {
     below(group).iter().for_each(|group| remove_tree(group));
+}
+
+/// A group is removed as an empty directory is, although it shows files.
+fn remove_tree(group: &Path) {
+    clear(group);
     let _ = std::fs::remove_dir(group);
 }

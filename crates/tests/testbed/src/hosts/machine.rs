@@ -253,6 +253,8 @@ impl Host {
         let console = console.expect("our own folder is writable");
         let mut nspawn = self.nspawn.lock().expect("no boot panics half way");
         assert!(nspawn.is_none(), "{} has power already", self.name);
+        groups::kill(&self.groups[0]);
+        self.groups.iter().for_each(|group| groups::clear(group));
         let mut command = self.nspawn_command();
         command.stdin(Stdio::null());
         command.stdout(console.try_clone().expect("a file handle can be doubled")).stderr(console);
