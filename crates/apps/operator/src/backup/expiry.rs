@@ -40,12 +40,16 @@ async fn find_reason_to_keep(
     let namespace = backup.namespace().unwrap_or_default();
     let store = secrets::get_store(context, &namespace, &backup.spec_in_force().store_name).await?;
     let Some(repository) = known::find_repository(context, &store).await? else { return Ok(None) };
-    let listing = repository.backups_by_index(&cluster_name(backup)?).await;
-    let listing = listing.map_err(|error| Failure::caused_by(&error))?;
+    let cluster = cluster_name(backup)?;
+    let listed =
+        futures::try_join!(repository.backups_by_index(&cluster), repository.history(&cluster));
+    let (listing, catalog) = listed.map_err(|error| Failure::caused_by(&error))?;
+    // Only history shows a loss of the writes since the last backup.
+    let fall = listing.find_fall(&catalog.losses(&listing), now);
     let newest = listing.backups.iter().find(|listed| listed.unfit_reason().is_none());
     Ok(if newest.is_some_and(|newest| newest.id() == id) {
         Some("this is the cluster's last usable backup")
-    } else if listing.get(id).is_some() && listing.fallen_revision(now).is_some() {
+    } else if listing.get(id).is_some() && fall.is_some() {
         Some("the cluster has lost data, which is neither restored nor confirmed")
     } else {
         None

@@ -104,8 +104,8 @@ pub(super) struct SharedName {
     /// The latest backup of another cluster than that of `latest`.
     other: BackupId,
     is_concurrent: bool,
-    /// The last backup that this schedule has taken.
-    own: Option<BackupId>,
+    /// How to confirm this cluster's backups.
+    confirm: String,
     /// The timelines, in one sentence.
     lines: Option<String>,
 }
@@ -123,7 +123,8 @@ impl SharedName {
         let losses = &listing.lineage.losses;
         let lines = catalog.find_several_lines(listing, (&[], losses), None, Timestamp::now());
         let lines = lines.map(|lines| lines.summarize());
-        Some(Self { latest: shared.latest, other: shared.other, is_concurrent, own, lines })
+        let confirm = advise_confirmation(schedule, status, None);
+        Some(Self { latest: shared.latest, other: shared.other, is_concurrent, confirm, lines })
     }
 
     pub(super) fn reason(&self) -> &'static str {
@@ -131,11 +132,10 @@ impl SharedName {
     }
 
     pub(super) fn describe(&self, schedule: &EtcdBackupSchedule) -> String {
-        let Self { latest, other, .. } = self;
-        let confirm = write_confirmation(schedule, self.own.unwrap_or(*latest));
+        let Self { latest, other, confirm, .. } = self;
         let lines = self.lines.as_ref().map(|lines| format!("{lines}; ")).unwrap_or_default();
         format!(
-            "{lines}backups {other} and {latest} of {:?} come from different clusters, so nothing is pruned and a restore must name its point; if etcd has lost its data, restore it first, from the last point before the loss; otherwise give each cluster its own cluster.name; then, or if this cluster replaces the other, let retention prune all existing backups as this cluster's: {confirm}",
+            "{lines}backups {other} and {latest} of {:?} come from different clusters, so nothing is pruned and a restore must name its point; if etcd has lost its data, restore it first, from the last point before the loss; otherwise give each cluster its own cluster.name; then, or if this cluster replaces the other, and retention may prune all existing backups as this cluster's, {confirm}",
             schedule.spec.template.spec.cluster.name
         )
     }
