@@ -53,6 +53,8 @@ controlPlane:
   repository: ""
   # Required: age public keys. Keep the private key off the cluster.
   recipients: []
+  # A Secret whose writer-key.txt authenticates the backups. `lifeboat init --print-writer-key` prints that file.
+  writerKeySecret: ""
   # A Secret with the store's environment variables, such as AWS_ACCESS_KEY_ID.
   credentialsSecret: ""
   schedule: "0 */6 * * *"

@@ -86,7 +86,8 @@ fn check_content(content: Vec<u8>, index: &BlockIndex) {
     let Some(content) = BlockContent::parse(content, index) else { return };
     let mut draft = BlockDraft::after(index);
     (draft.index, draft.content) = (index.clone(), content.clone());
-    let block = draft.seal(&Encoding::default()).expect("memory does not fail");
+    let cluster = "prod".parse().expect("the name is valid");
+    let block = draft.seal(&cluster, &Encoding::default()).expect("memory does not fail");
     assert_eq!(BlockIndex { fingerprint: index.fingerprint, ..block.index.clone() }, *index);
     let opened = block.open("again", &IDENTITIES).expect("we wrote it");
     assert_eq!(BlockContent::parse(opened, index), Some(content));

@@ -93,8 +93,9 @@ spec:
                 properties:
                   identities:
                     description: >-
-                      Private keys. If `recipients` is set, only restores require them, and the
-                      `Decryptable` condition reports whether one matches.
+                      Private keys, which also authenticate the backups. If `recipients` is set, only
+                      restores require them, and the `Decryptable` condition reports whether one
+                      matches.
                     properties:
                       key:
                         description: Key in the Secret.
@@ -145,6 +146,13 @@ spec:
           status:
             description: The state of the store when it was last checked.
             properties:
+              authenticatedClusters:
+                description: >-
+                  Clusters that have had authenticated backups in this repository. Their other
+                  backups are set aside, even if all authenticated ones are deleted.
+                items:
+                  type: string
+                type: array
               backups:
                 description: Number of backups at the last check (every ten minutes).
                 format: int64

@@ -29,6 +29,9 @@ data:
       - name: main
         url: {{ toRawJson $values.repository }}
         recipients: {{ toJson $values.recipients }}
+        {{- if $values.writerKeySecret }}
+        writer-keys: [/etc/lifeboat-writer-key/writer-key.txt]
+        {{- end }}
         retention: {{ toJson $values.retention }}
     spool: /spool
     http: {listen: "127.0.0.1:{{ $values.port }}"}
@@ -90,6 +93,9 @@ spec:
           capabilities: {drop: [ALL], add: [DAC_READ_SEARCH]}
         volumeMounts:
         - {name: config, mountPath: /etc/lifeboat, readOnly: true}
+        {{- if $values.writerKeySecret }}
+        - {name: writer-key, mountPath: /etc/lifeboat-writer-key, readOnly: true}
+        {{- end }}
         - {name: spool, mountPath: /spool}
         {{- range $index, $path := $paths }}
         # Without propagation, this pod would keep other pods' volumes mounted.
@@ -97,6 +103,9 @@ spec:
         {{- end }}
       volumes:
       - {name: config, configMap: {name: {{ $name }}}}
+      {{- with $values.writerKeySecret }}
+      - {name: writer-key, secret: {secretName: {{ quote . }}}}
+      {{- end }}
       - {name: spool, emptyDir: {sizeLimit: {{ .Values.spool.sizeLimit }}}}
       {{- range $index, $path := $paths }}
       - {name: host-{{ $index }}, hostPath: {path: {{ quote $path }}, type: {{ lt $index 2 | ternary "Directory" "" | quote }}}}

@@ -22,9 +22,10 @@ rules:
   resources: [backupstores/status, etcdbackups/status, etcdbackupschedules/status, etcdrestores/status]
   verbs: [patch]
 # Referenced credentials, certificates and keys. Secrets are read by name and never listed.
+# Backup Jobs and captures get their writer key in a Secret that the operator creates.
 - apiGroups: [""]
   resources: [secrets]
-  verbs: [get]
+  verbs: [get, create]
 # Discover members, and check that they can resolve each other before they are ready.
 - apiGroups: [discovery.k8s.io]
   resources: [endpointslices]

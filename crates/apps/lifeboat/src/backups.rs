@@ -1,5 +1,6 @@
 //! `lifeboat backup`, `list`, `show`, `verify`, `prune`, `keep`, `copy`, `rekey`, `export`, `history` and `restore`: the repository.
 
+mod adopt;
 mod args;
 mod backup;
 #[cfg(feature = "operator")]

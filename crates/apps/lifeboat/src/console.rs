@@ -130,7 +130,7 @@ impl ConsoleArgs {
         let given = self.identities.read()?;
         let settings = load_settings(self.repository.config.as_deref())?;
         let mut repositories = Vec::new();
-        for source in select_sources(&self.repository)? {
+        for source in select_sources(&self.repository, &self.identities)? {
             let section = settings.as_ref().and_then(|it| it.repository(source.name()));
             let file = section.and(find_settings_file(self.repository.config.as_deref()));
             let (id, repo) = if let Some(section) = section {

@@ -87,6 +87,7 @@ impl DrillArgs {
         let place = self.repository.place()?;
         let config = load_settings(self.repository.config.as_deref())?;
         let scratch_parent = spool_dir(self.spool_dir.as_ref(), &self.repository)?;
+        let keys = place.tag_keys(&self.identities)?;
         let (store, identity_args) = (place.store.clone(), self.identities);
         let load_identities = move || {
             place.configured_identities(&identity_args).unwrap_or_else(|failure| {
@@ -104,7 +105,7 @@ impl DrillArgs {
             None => info_line!("{}: {}", step.name, step.detail),
         };
         let outcome = block_on(async {
-            let repository = Repository::open(store).await?;
+            let repository = Repository::open(store).await?.with_keys(&keys);
             let cluster = one_cluster(&repository, self.cluster.as_ref()).await?;
             let configured = config.as_ref().and_then(|config| config.cluster(&cluster));
             let copy = match configured.filter(|_| self.etcd.is_none() && !self.best_effort) {

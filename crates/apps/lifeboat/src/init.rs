@@ -1,6 +1,7 @@
 //! `init`: the whole setup on an etcd host.
 
 mod import;
+mod writer_key;
 
 use crate::{
     backups::{PolicyArgs, report_waiting, setting},
@@ -11,7 +12,7 @@ use crate::{
     report::{Exit, Failure},
 };
 use advice::FailureKind;
-use codec::Recipients;
+use codec::{Recipients, TagKeys};
 use import::ImportSummary;
 use repository::ClusterName;
 use settings::{DEFAULT_FILE, Settings};
@@ -70,6 +71,16 @@ pub(crate) struct InitArgs {
     #[arg(long = "recipient", value_name = "AGE")]
     recipients: Vec<String>,
 
+    /// Authenticate backups with this writer key, and encrypt them to the public key that it names
+    ///
+    /// As with --recipient, the host keeps no private key.
+    #[arg(long, value_name = "FILE", conflicts_with = "identity")]
+    writer_key: Option<PathBuf>,
+
+    /// Print the cluster's writer key, derived from --identity or this host's key, and exit
+    #[arg(long, conflicts_with_all = ["writer_key", "recipients", "import"])]
+    print_writer_key: bool,
+
     /// When to back up, as a cron expression [default: '0 */6 * * *']
     #[arg(long, value_name = "CRON")]
     schedule: Option<String>,
@@ -114,6 +125,9 @@ struct InitJson<'a> {
 
 impl InitArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
+        if self.print_writer_key {
+            return writer_key::print(self.find_identity(), self.cluster.as_ref());
+        }
         let request = self.to_request(context)?;
         let mut plan = block_on(async { Ok(SetupPlan::new(&request).await?) })?;
         let recovery = crate::recover::RecoveryCheck::run(&Settings::parse(&plan.config)?)?;
@@ -129,6 +143,9 @@ impl InitArgs {
             recovery.store_containers();
             imported = self.apply(&plan, &interrupt)?;
             recovery.store();
+            if block_on(async { Ok(plan.require_authentication().await?) })? {
+                warning!("{KEY_FILE} now requires authentication; replace your copies of it");
+            }
             if plan.save_sheet()? {
                 warning!("the recovery sheet has changed; replace your copies of it");
             }
@@ -173,6 +190,10 @@ impl InitArgs {
         imported.map_or(Ok(()), ImportSummary::finish)
     }
 
+    fn find_identity(&self) -> Option<PathBuf> {
+        self.identity.clone().or_else(|| setting(None, "LIFEBOAT_IDENTITY").map(PathBuf::from))
+    }
+
     fn to_request(&self, context: &CommandContext) -> Result<SetupRequest, Failure> {
         let mut recipients = Recipients::none();
         for key in &self.recipients {
@@ -182,12 +203,13 @@ impl InitArgs {
         let has_endpoints = context.connection.names_endpoints()
             || variables.iter().any(|name| setting(None, name).is_some());
         let cluster = setting(self.cluster.as_ref().map(ClusterName::as_str), "LIFEBOAT_CLUSTER");
-        let identity = || setting(None, "LIFEBOAT_IDENTITY").map(PathBuf::from);
+        let writer_keys = self.writer_key.as_deref().map(TagKeys::read_file).transpose()?;
         Ok(SetupRequest {
             repository: setting(self.repo.as_deref(), "LIFEBOAT_REPO"),
             cluster: cluster.map(|name| name.parse()).transpose()?,
             recipients,
-            identity: self.identity.clone().or_else(identity),
+            identity: self.find_identity().filter(|_| writer_keys.is_none()),
+            writer_keys,
             endpoints: if has_endpoints { context.connection.endpoints()? } else { Vec::new() },
             connection: context.connection.connect_options()?,
             policy: PolicyRequest {

@@ -2,6 +2,7 @@
 
 mod checks;
 
+use crate::backups::IdentityArgs;
 use crate::{
     backups::{
         RepositoryArgs, find_settings_file, load_settings, read_cluster_setting, report_waiting,
@@ -15,6 +16,7 @@ use crate::{
     selection::selection,
 };
 use advice::Selection;
+use codec::TagKeys;
 use jiff::Timestamp;
 use repository::ClusterName;
 use repository::lineage::LineRow;
@@ -55,6 +57,9 @@ pub(crate) struct StatusArgs {
     verbose: bool,
 
     #[command(flatten)]
+    identities: IdentityArgs,
+
+    #[command(flatten)]
     repository: RepositoryArgs,
 }
 
@@ -72,7 +77,7 @@ impl StatusArgs {
         let stale_after = self.stale_after.map(|span| span.0);
         let options = StatusOptions { clusters: self.clusters.clone(), stale_after };
         let report = block_on(async {
-            let mut sources = select_sources(&self.repository)?;
+            let mut sources = select_sources(&self.repository, &self.identities)?;
             let names_etcd = context.connection.names_endpoints();
             if names_etcd {
                 let login = context.connection.connect_options()?;
@@ -146,12 +151,20 @@ impl StatusArgs {
 }
 
 /// The repository that was named, or else all of the config file.
-pub(crate) fn select_sources(args: &RepositoryArgs) -> Result<Vec<StatusSource>, Failure> {
+pub(crate) fn select_sources(
+    args: &RepositoryArgs,
+    identities: &IdentityArgs,
+) -> Result<Vec<StatusSource>, Failure> {
+    let given = match identities.read() {
+        Err(failure) if !identities.identities.is_empty() => return Err(failure),
+        read => read.unwrap_or_default(),
+    };
     let repo = setting(args.repo.as_deref(), "LIFEBOAT_REPO");
     if let Some(settings) = load_settings(args.config.as_deref())? {
         let sources: Vec<_> = (settings.repositories.iter())
             .filter(|each| repo.as_ref().is_none_or(|it| *it == each.name || *it == each.url))
             .map(|each| StatusSource::configured(&settings, each, report_waiting()))
+            .map(|source| source.with_keys(TagKeys::of(&given)))
             .collect();
         if !sources.is_empty() {
             return Ok(sources);
@@ -163,7 +176,9 @@ pub(crate) fn select_sources(args: &RepositoryArgs) -> Result<Vec<StatusSource>,
     if is_name && may_use_default && is_denied(Path::new(DEFAULT_FILE)) {
         load_settings(Some(Path::new(DEFAULT_FILE)))?;
     }
-    Ok(vec![StatusSource::unconfigured(args.place()?.store)])
+    let place = args.place()?;
+    let keys = place.tag_keys(identities)?;
+    Ok(vec![StatusSource::unconfigured(place.store).with_keys(keys)])
 }
 
 /// For each repository that could not be checked for lack of a permission, the path that needs it.

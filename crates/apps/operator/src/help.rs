@@ -28,7 +28,7 @@ fn field(means: Means) -> Option<&'static str> {
         Means::Unencrypted => "`unencrypted: true` in the BackupStore spec",
         Means::Include => "`controlPlane` in the chart's values (docs/kubernetes/control-plane.md)",
         Means::KeysKeptElsewhere => "`keysKeptElsewhere: true` in the EtcdBackupSchedule spec",
-        Means::Identities => "spec.encryption.identities in the BackupStore",
+        Means::Identities | Means::WriterKey => "spec.encryption.identities in the BackupStore",
         Means::MakeRepository | Means::ReplaceRepository => "the first backup creates it",
         Means::ListBackups => "`sync: true` in the BackupStore spec",
         Means::PruneBackups => "an EtcdBackupSchedule with spec.retention",
@@ -50,6 +50,7 @@ fn field(means: Means) -> Option<&'static str> {
         | Means::SkipHashCheck
         | Means::IncludeUnencrypted
         | Means::Passphrase
+        | Means::AllowUnauthenticated
         | Means::Wait
         | Means::OneMember
         | Means::StateDir

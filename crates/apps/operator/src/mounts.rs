@@ -30,7 +30,11 @@ impl PodMounts {
     }
 
     /// Mounts a store's credentials, CA certificates and private keys.
-    pub(crate) fn mount_store(&mut self, store: &BackupStoreSpec) -> StoreAccess {
+    pub(crate) fn mount_store(
+        &mut self,
+        store: &BackupStoreSpec,
+        requires_tags: bool,
+    ) -> StoreAccess {
         let key = |secrets: &mut Self, name, from: &SecretKey| {
             secrets.mount_secret(name, &from.secret_name).join(&from.key)
         };
@@ -42,6 +46,7 @@ impl PodMounts {
             credentials: from.map(|from| self.mount_secret("credentials", &from.secret_name)),
             ca: store.ca.as_ref().map(|from| key(self, "ca", from)),
             identities: identities.map(|from| key(self, "identities", from)),
+            requires_tags,
         }
     }
 }

@@ -350,7 +350,7 @@ async fn build_job(
     let store = match status.source.as_ref().and_then(|source| source.store.as_ref()) {
         Some(point) if matches!(step, decide::VolumeStep::Probe | decide::VolumeStep::Build) => {
             let stores: Api<BackupStore> = context.api_beside(restore);
-            stores.get_opt(&point.name).await?.map(|store| store.spec)
+            stores.get_opt(&point.name).await?
         }
         _ => None,
     };

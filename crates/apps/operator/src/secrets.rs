@@ -4,10 +4,12 @@
 
 mod store_builder;
 mod user_store;
+mod writer_key;
 
 pub use kube::Client as KubeClient;
 pub(crate) use store_builder::StoreBuilder;
 pub use user_store::UserStore;
+pub(crate) use writer_key::{WRITER_KEY, provide_writer_key};
 
 use crate::{
     api::{BackupStore, BackupStoreSpec, ClusterAccess, ClusterTls, SecretKey, StoreCredentials},
@@ -15,10 +17,10 @@ use crate::{
     failure::{ConditionReason, Failure},
     files::SecretFiles,
 };
-use codec::{Bandwidth, Encoding, Identities, Recipients};
+use codec::{Bandwidth, Encoding, Identities, Recipients, TagKeys, TagPolicy};
 use etcd_live::{Identity, TlsOptions};
 use k8s_openapi::api::core::v1;
-use kube::{Api, Client};
+use kube::{Api, Client, ResourceExt};
 use repository::retention::Policy;
 use settings::RepositoryAccess;
 use std::{
@@ -119,7 +121,7 @@ pub async fn resolve_store(
     store: &str,
 ) -> Result<RepositoryAccess, Failure> {
     let found = self::get_store(context, namespace, store).await?;
-    resolve_store_spec(context, namespace, &found.spec).await
+    resolve_store_object(context, &found).await
 }
 
 /// Resolves the BackupStore of that name with the private keys that decrypt its backups.
@@ -129,7 +131,7 @@ pub async fn resolve_store_with_keys(
     store: &str,
 ) -> Result<RepositoryAccess, Failure> {
     let found = self::get_store(context, namespace, store).await?;
-    let mut place = resolve_store_spec(context, namespace, &found.spec).await?;
+    let mut place = resolve_store_object(context, &found).await?;
     let encryption = found.spec.encryption.as_ref();
     if let Some(from) = encryption.and_then(|encryption| encryption.identities.as_ref()) {
         place.identities = read_identities(context, namespace, from).await?;
@@ -174,29 +176,35 @@ pub(crate) async fn get_store_by_client(
     })
 }
 
-/// Resolves a store from its spec, without private keys. Connects to nothing.
-pub async fn resolve_store_spec(
+/// Resolves a store. Its private keys only authenticate. Connects to nothing.
+pub async fn resolve_store_object(
     context: &OperatorContext,
-    namespace: &str,
-    spec: &BackupStoreSpec,
+    found: &BackupStore,
 ) -> Result<RepositoryAccess, Failure> {
+    let namespace = &found.namespace().unwrap_or_default();
+    let spec = &found.spec;
     let store = open_store(context, namespace, spec).await?;
-    let recipients = read_recipients(context, namespace, spec).await?;
-    Ok(describe_access(store, spec, recipients, shared_bandwidth(context, namespace, spec)?))
+    let (recipients, tag_keys) = read_keys(context, found).await?;
+    let bandwidth = shared_bandwidth(context, namespace, spec)?;
+    Ok(describe_access(store, spec, (recipients, tag_keys), bandwidth))
 }
 
-/// The keys that a store's new backups are encrypted to.
-pub(crate) async fn read_recipients(
+/// The keys that a store's new backups are encrypted to, and those that tag them.
+pub(crate) async fn read_keys(
     context: &OperatorContext,
-    namespace: &str,
-    spec: &BackupStoreSpec,
-) -> Result<Recipients, Failure> {
-    let Some(encryption) = &spec.encryption else { return Ok(Recipients::none()) };
+    store: &BackupStore,
+) -> Result<(Recipients, TagKeys), Failure> {
+    let spec = &store.spec;
+    let Some(encryption) = &spec.encryption else { return Ok(Default::default()) };
     let identities = match &encryption.identities {
-        Some(from) if encryption.recipients.is_empty() => {
-            read_identities(context, namespace, from).await
-        }
-        _ => Ok(Identities::none()),
+        Some(from) => read_identities(context, &store.namespace().unwrap_or_default(), from).await,
+        None => Ok(Identities::none()),
+    };
+    let tag_keys = match &identities {
+        Ok(identities) => make_tag_keys(store, identities),
+        // Backups continue without a usable Secret, which the `Decryptable` condition reports.
+        Err(failure) if failure.reason == ConditionReason::Settings => TagKeys::default(),
+        Err(failure) => return Err(failure.clone()),
     };
     let recipients = parse_recipients(&encryption.recipients)?;
     let recipients = recipients.or_identities(spec.unencrypted, || identities)?;
@@ -206,18 +214,27 @@ pub(crate) async fn read_recipients(
             "set spec.encryption.recipients, or spec.encryption.identities to a Secret with a private key",
         ));
     }
-    Ok(recipients)
+    Ok((recipients, tag_keys))
+}
+
+/// The keys require tags of the clusters that the store's status lists.
+fn make_tag_keys(store: &BackupStore, identities: &Identities) -> TagKeys {
+    let keys = TagKeys::of(identities);
+    for cluster in store.list_authenticated() {
+        keys.record_tags(cluster, true);
+    }
+    keys
 }
 
 fn describe_access(
     store: Store,
     spec: &BackupStoreSpec,
-    recipients: Recipients,
+    (recipients, tag_keys): (Recipients, TagKeys),
     bandwidth: Option<Bandwidth>,
 ) -> RepositoryAccess {
     RepositoryAccess {
         store,
-        encoding: Encoding { level: spec.compression_level, recipients, bandwidth },
+        encoding: Encoding { level: spec.compression_level, recipients, tag_keys, bandwidth },
         may_expose: spec.unencrypted,
         identities: Identities::none(),
         retention: Policy::default(),
@@ -303,6 +320,7 @@ fn parse_identities(secret: &SecretContent, from: &SecretKey) -> Result<Identiti
     })?;
     let place = format!("{:?} in Secret {:?}", from.key, from.secret_name);
     let mut identities = Identities::none();
+    identities.set_tag_policy(TagPolicy::of_key_file(&text));
     let lines = text.lines().map(str::trim);
     for line in lines.filter(|line| !line.is_empty() && !line.starts_with('#')) {
         identities

@@ -308,8 +308,7 @@ async fn check_store(
     store: &BackupStore,
     now: Timestamp,
 ) -> Result<UsableStore, Failure> {
-    let namespace = store.namespace().unwrap_or_default();
-    let resolved = secrets::resolve_store_spec(context, &namespace, &store.spec).await?;
+    let resolved = secrets::resolve_store_object(context, store).await?;
     let create_only = resolved.store.probe().await;
     let create_only = create_only.map_err(|error| Failure::caused_by(&error))?;
     let url = resolved.store.url().to_owned();
@@ -323,6 +322,7 @@ async fn check_store(
         found.lock = object_lock(&resolved.store, &[]).await;
         return Ok(found);
     };
+    let repository = repository.with_keys(&resolved.encoding.tag_keys);
     found.repository = Some(repository.id().to_owned());
     let mut before = context.listings.take(&store.uid().unwrap_or_default());
     let clusters = repository.clusters().await.map_err(|error| Failure::caused_by(&error))?;
@@ -423,6 +423,11 @@ fn build_status(
             let (is, reason, text) = describe_lock(&found.lock);
             set(OBJECT_LOCK, is, reason, &text);
             status.backups = Some(count_backups(&found.listings));
+            let mut authenticated =
+                std::collections::BTreeSet::from_iter(store.list_authenticated().to_vec());
+            let tagged = found.listings.iter().filter(|listing| listing.requires_tags);
+            authenticated.extend(tagged.map(|listing| listing.cluster.to_string()));
+            status.authenticated_clusters = authenticated.into_iter().collect();
             status.repository_id.clone_from(&found.repository);
         }
         Err(failure) => {

@@ -152,6 +152,9 @@ pub enum TargetError {
         "the recipients of this host are outdated: another host encrypted backup {backup} to newer ones"
     )]
     KeysReplaced { backup: repository::BackupId },
+    /// There are writer keys, but they are those of other clusters.
+    #[error("there is no writer key for cluster {cluster}, only for others")]
+    NoWriterKey { cluster: repository::ClusterName },
     /// It was to stop while this repository was still waited for.
     #[error("interrupted before the backup was stored")]
     Interrupted,
@@ -194,6 +197,7 @@ impl Explain for TargetError {
             (Self::Lease(_), _) => FailureKind::Lease,
             (Self::NotAsProved { .. } | Self::SpoolChanged, _) => FailureKind::Damaged,
             (Self::Reopen(_), _) => FailureKind::Spool,
+            (Self::NoWriterKey { .. }, _) => FailureKind::Settings,
             (Self::Exposed { .. } | Self::SecondName { .. } | Self::KeysReplaced { .. }, _) => {
                 FailureKind::Refused
             }
@@ -225,6 +229,10 @@ impl Explain for TargetError {
             Self::KeysReplaced { .. } => advise!(
                 "set this host's `recipients` to those in the other host's config file, and reload the daemon"
             ),
+            Self::NoWriterKey { cluster } => advise!(
+                "create it with `lifeboat init --print-writer-key --cluster {}`, on a machine that has the private key"
+            )
+            .about(cluster.as_str()),
             Self::Interrupted => advise!("run the backup again"),
             Self::Unconfirmed { .. } => {
                 advise!("once the store responds, check whether the backup exists" => ListBackups)

@@ -131,6 +131,10 @@ pub enum Event {
     },
     /// The last `backup` has recipients that have replaced those of the new one.
     KeysReplaced { repository: usize, backup: repository::BackupId },
+    /// The first tagged backup has adopted so many earlier backups, and their history.
+    Adopted { repository: usize, backups: usize },
+    /// The previous backup is tagged, but there is no key to tag this one.
+    NotTagged { repository: usize },
     /// A repository has no backup of this run.
     RepositoryFailed { repository: usize, why: String },
 }

@@ -116,6 +116,13 @@ pub struct Target {
     pub may_expose: bool,
 }
 
+impl Target {
+    /// Opens its repository, with the keys that authenticate the data there.
+    pub async fn open_repository(&self) -> Result<Repository, repository::RepositoryError> {
+        Ok(Repository::open(self.store.clone()).await?.with_keys(&self.encoding.tag_keys))
+    }
+}
+
 /// How a backup is made.
 #[derive(Clone)]
 pub struct Options {

@@ -343,9 +343,9 @@ fn a_slot_is_done_only_if_its_backup_is_known_to_have_this_clusters_data() {
     let mut job = job(live(std::slice::from_ref(&url)), vec![target("a", folder.path())]);
     job.options.scheduled_for = Some(slot);
     let back_up = || make(&job).0.unwrap().results.remove(0).result.ok();
-    let check = |store: &Store| {
+    let check = |repository: &Repository| {
         let endpoints = [endpoint(&url)];
-        block_on(backup::has_backup_since(&connector(), &endpoints, store, &job.cluster, slot))
+        block_on(backup::has_backup_since(&connector(), &endpoints, repository, &job.cluster, slot))
     };
     cluster.put("owner", "original");
     let first = back_up().unwrap();
@@ -353,10 +353,11 @@ fn a_slot_is_done_only_if_its_backup_is_known_to_have_this_clusters_data() {
     assert_eq!(back_up(), None);
 
     let (failing, faults) = stores::testing::faulty(job.targets[0].store.clone());
+    let failing = block_on(Repository::open(failing)).unwrap();
     faults.cut_at(1);
     assert_eq!(check(&failing), None);
     cluster.kill_all();
-    assert_eq!(check(&job.targets[0].store), None);
+    assert_eq!(check(&block_on(job.targets[0].open_repository()).unwrap()), None);
 
     // A twin has the same addresses and cluster ID, and a higher revision.
     cluster.set_data_aside();

@@ -28,6 +28,7 @@ mod ordered;
 mod reseal;
 mod seal;
 mod shared_key;
+mod tags;
 
 pub use bandwidth::{Bandwidth, BandwidthError};
 pub use block::{decode_block, encode_block};
@@ -36,6 +37,7 @@ pub use frames::{FRAME_BYTES, FrameError};
 pub use ordered::workers;
 pub use reseal::{ResealRequest, prove_stored, reseal};
 pub use seal::{Identities, Recipients, SealError, SecretString};
+pub use tags::{ClusterKeys, REQUIRE_TAGS_COMMENT, TAG_BYTES, TagKeys, TagPolicy};
 
 use advice::{Advice, Explain, FailureKind, advise};
 use bridge::CodecThread;
@@ -62,13 +64,20 @@ pub struct Encoding {
     pub level: i32,
     /// Who can read it; everyone if there are none.
     pub recipients: Recipients,
+    /// The keys that tag it, so that a reader can tell it from a stranger's.
+    pub tag_keys: TagKeys,
     /// A limit for what is sent, shared with all who hold a clone of it.
     pub bandwidth: Option<Bandwidth>,
 }
 
 impl Default for Encoding {
     fn default() -> Self {
-        Self { level: LEVEL_DEFAULT, recipients: Recipients::none(), bandwidth: None }
+        Self {
+            level: LEVEL_DEFAULT,
+            recipients: Recipients::none(),
+            tag_keys: TagKeys::default(),
+            bandwidth: None,
+        }
     }
 }
 

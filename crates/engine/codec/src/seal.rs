@@ -16,7 +16,7 @@
 
 #![expect(deprecated, reason = "stored backups and earlier releases use X25519 keys")]
 
-use crate::shared_key::SharedKey;
+use crate::{TagPolicy, shared_key::SharedKey};
 use advice::{Advice, Explain, FailureKind, advise};
 use age::armor::ArmoredReader;
 use age::stream::{StreamReader, StreamWriter};
@@ -90,6 +90,12 @@ pub enum SealError {
     /// An identity was cut short, wrapped or mistyped.
     #[error("{place} is incomplete or mistyped: invalid age identity checksum")]
     BrokenIdentity { place: String },
+    /// A writer key was cut short or mistyped, or is something else.
+    #[error("{place} is not a complete writer key: one starts with LIFEBOAT-WRITER-KEY-1")]
+    WriterKey { place: String },
+    /// No recipient could check the tags of a writer key.
+    #[error("the writer key belongs to {recipient}, which is not one of the recipients")]
+    WriterKeyOfOther { recipient: String },
     /// A file of keys is one line, and that is a comment.
     #[error("{path} has lost its line breaks, so the key is inside a comment", path = name_of(path))]
     LineBreaksLost { path: PathBuf },
@@ -177,6 +183,9 @@ impl Explain for SealError {
                     "generate a key pair with age-keygen, keep the key file, and specify the public key that it prints"
                 )
             }
+            Self::WriterKey { .. } | Self::WriterKeyOfOther { .. } => advise!(
+                "create the file with `lifeboat init --print-writer-key`, on a machine that has a recipient's private key"
+            ),
             Self::LineBreaksLost { .. } => advise!("write the file again with its line breaks"),
             Self::SecretRecipient { .. } => {
                 advise!(
@@ -303,6 +312,7 @@ impl fmt::Debug for Recipients {
 #[derive(Clone, Default)]
 pub struct Identities {
     keys: Vec<x25519::Identity>,
+    tag_policy: TagPolicy,
 }
 
 impl Identities {
@@ -329,8 +339,33 @@ impl Identities {
         path: &Path,
         passphrase: impl FnOnce(&Path) -> io::Result<SecretString>,
     ) -> Result<(), SealError> {
-        self.keys.extend(Self::read_file(path, passphrase)?.0.keys);
+        self.extend(&Self::read_file(path, passphrase)?.0);
         Ok(())
+    }
+
+    /// Adds the keys of `other` that are new, and takes its policy if that has precedence.
+    pub fn extend(&mut self, other: &Self) {
+        for key in &other.keys {
+            if self.keys.iter().all(|own| own.to_public() != key.to_public()) {
+                self.keys.push(key.clone());
+            }
+        }
+        self.set_tag_policy(other.tag_policy);
+    }
+
+    /// Whether a reader with these keys rejects untagged data.
+    pub fn tag_policy(&self) -> TagPolicy {
+        self.tag_policy
+    }
+
+    /// Sets the policy, unless the present one has precedence: the user's word over a key file's.
+    pub fn set_tag_policy(&mut self, policy: TagPolicy) {
+        self.tag_policy = self.tag_policy.max(policy);
+    }
+
+    /// The text of each secret key, with its public key.
+    pub(crate) fn list_pairs(&self) -> impl Iterator<Item = (SecretString, String)> {
+        self.keys.iter().map(|key| (key.to_string(), key.to_public().to_string()))
     }
 
     /// Returns the keys of a file, and its decrypted content. The file is read once, so it can be a
@@ -343,7 +378,8 @@ impl Identities {
         if is_encrypted(&file) {
             file = open_key_file(path, &file, passphrase)?;
         }
-        Ok((Self { keys: parse_lines(path, &file, parse_identity)? }, file))
+        let tag_policy = TagPolicy::of_key_file(&read_key_text(path, &file)?);
+        Ok((Self { keys: parse_lines(path, &file, parse_identity)?, tag_policy }, file))
     }
 
     /// Creates a secret key, and returns it with the text of its file, as `age-keygen` writes it.
@@ -352,7 +388,7 @@ impl Identities {
         let secret = key.to_string();
         let secret = age::secrecy::ExposeSecret::expose_secret(&secret);
         let file = Zeroizing::new(format!("# public key: {}\n{secret}\n", key.to_public()));
-        (Self { keys: vec![key] }, file)
+        (Self { keys: vec![key], ..Self::default() }, file)
     }
 
     /// The public keys that belong to them.
@@ -402,8 +438,7 @@ fn parse_lines<T>(
     file: &[u8],
     parse: impl Fn(&str, &dyn Fn() -> String) -> Result<T, SealError>,
 ) -> Result<Vec<T>, SealError> {
-    let text = userfile::decode(file)
-        .map_err(|defect| SealError::KeyFile { path: path.to_owned(), source: defect.into() })?;
+    let text = read_key_text(path, file)?;
     let mut keys = Vec::new();
     for (n, line) in text.lines().enumerate() {
         let line = line.trim().trim_matches(['"', '\'']);
@@ -419,7 +454,12 @@ fn parse_lines<T>(
     }
 }
 
-fn read_key_file(path: &Path) -> Result<Zeroizing<Vec<u8>>, SealError> {
+pub(crate) fn read_key_text(path: &Path, file: &[u8]) -> Result<Zeroizing<String>, SealError> {
+    userfile::decode(file)
+        .map_err(|defect| SealError::KeyFile { path: path.to_owned(), source: defect.into() })
+}
+
+pub(crate) fn read_key_file(path: &Path) -> Result<Zeroizing<Vec<u8>>, SealError> {
     let file = userfile::read_bytes(path)
         .map_err(|source| SealError::KeyFile { path: path.to_owned(), source })?;
     if file.len() as u64 > KEY_FILE_BYTES_MAX {

@@ -17,10 +17,14 @@ impl HistoryAccess {
         options: backup::Options,
         interrupted: impl Future<Output = ()>,
     ) -> Result<Option<Manifest>, HistoryError> {
+        // The result gets the target's tags, so its parts must be authenticated with those keys too.
+        let mut keys = self.repository.keys().clone();
+        keys.extend(&target.encoding.tag_keys);
+        let access = Self { repository: self.repository.clone().with_keys(&keys), ..self.clone() };
         let mut interrupted = std::pin::pin!(interrupted);
         let source = tokio::select! {
             () = &mut interrupted => return Err(Box::new(backup::BackupError::Interrupted).into()),
-            source = self.replay_next_base() => source?,
+            source = access.replay_next_base() => source?,
         };
         let Some(source) = source else { return Ok(None) };
         store_base(

@@ -247,7 +247,12 @@ impl Capture<'_> {
                     break;
                 };
                 let (blocks, encoding) = (self.spool.read(name)?, &self.job.target.encoding);
-                let blocks = repository::history::encrypt_plain_blocks(*name, blocks, encoding)?;
+                let blocks = repository::history::encrypt_plain_blocks(
+                    &self.job.cluster,
+                    *name,
+                    blocks,
+                    encoding,
+                )?;
                 let stored = repository.write_segment(&self.job.cluster, &blocks).await?;
                 self.spool.remove(name, self.copies.reserve(name, &blocks));
                 if let Some(segment) = stored {

@@ -14,6 +14,7 @@ use jiff::Timestamp;
 use kube_encryption::Keyring;
 use repository::{
     BackupId, RepositoryError,
+    authentication::UnauthenticatedBackup,
     history::{
         AuthState, HistoryCatalog, HistoryStatus, RevisionRange, Standing, Stretch, TimelineId,
         Verdict, find_latest,
@@ -55,6 +56,8 @@ pub struct ChosenPoint {
     pub skipped: Vec<(BackupId, UnfitReason)>,
     /// The highest revision of those backups.
     pub skipped_revision: Option<Revision>,
+    /// A backup that would have been better, but is not authenticated.
+    pub unauthenticated: Option<Box<UnauthenticatedBackup>>,
     /// Why the latest backup does not have the latest data, if that concerns this point.
     pub fallen: Option<FallenRevision>,
     /// Set if `latest` was requested and is ambiguous. This is then the current data, which may be
@@ -105,6 +108,7 @@ impl ChosenPoint {
             is_exact,
             skipped,
             skipped_revision: None,
+            unauthenticated: None,
             fallen,
             several_lines: None,
             precedes_loss: false,
@@ -276,6 +280,12 @@ impl HistoryAccess {
         chosen.skipped_revision = skipped.map(|backup| backup.manifest.etcd.revision).max();
         chosen.has_history = !catalog.timelines.is_empty();
         let base = &chosen.backup.manifest;
+        let until = chosen.replay.as_ref().map_or(base.started, |replay| replay.until);
+        chosen.unauthenticated = target
+            .and_then(|target| {
+                listing.find_newer_unauthenticated(&target, base, chosen.revision(), until)
+            })
+            .map(Box::new);
         chosen.precedes_loss = losses.list_open().any(|loss| !loss.precedes(base));
         chosen.fallen = listing.find_loss_for(losses, base, is_latest).or(chosen.fallen);
         chosen.is_given_up = listing.is_given_up(base);

@@ -3,10 +3,13 @@
 use crate::ClusterState;
 use bytes::Bytes;
 use codec::{CodecError, Encoding};
-use etcd_schema::Crc32c;
+use etcd_schema::{ClusterId, Crc32c};
 use jiff::Timestamp;
 use prost::Message;
-use repository::history::{Block, BlockIndex};
+use repository::{
+    ClusterName,
+    history::{Block, BlockIndex, tag_content},
+};
 
 /// A block is sealed when its changes take this much memory.
 const DRAFT_BYTES_MAX: usize = 2 << 20;
@@ -29,6 +32,10 @@ pub struct BlockContent {
     /// Samples that were taken while the block was open. Earlier releases neither write nor read them.
     #[prost(message, repeated, tag = "3")]
     pub cluster_states: Vec<ClusterState>,
+    /// The ID of the etcd cluster whose revisions these are, or 0 if it is not recorded. Field 4 has
+    /// the tags.
+    #[prost(uint64, tag = "5")]
+    pub cluster_id: u64,
 }
 
 /// All changes of one revision. The place of each is its sub revision.
@@ -159,9 +166,19 @@ impl BlockDraft {
         Self { index, content, bytes: 0 }
     }
 
-    /// Compresses and encrypts it.
-    pub fn seal(self, encoding: &Encoding) -> Result<Block, CodecError> {
-        Block::seal(&self.finish_index(), &self.content.encode_to_vec(), encoding)
+    /// Tags, compresses and encrypts it.
+    pub fn seal(self, cluster: &ClusterName, encoding: &Encoding) -> Result<Block, CodecError> {
+        let index = self.finish_index();
+        let keys = encoding.tag_keys.for_cluster(cluster.as_str());
+        Block::seal(&index, &tag_content(&index, &self.content.encode_to_vec(), &keys), encoding)
+    }
+
+    /// Records whose revisions it has. An idle block stays empty.
+    pub(crate) fn of_cluster(mut self, id: ClusterId) -> Self {
+        if !self.content.revisions.is_empty() {
+            self.content.cluster_id = id.0;
+        }
+        self
     }
 
     fn finish_index(&self) -> BlockIndex {

@@ -1,7 +1,7 @@
 use advice::{Advice, Explain, FailureKind, advise};
 use repository::{
     BackupId, ClusterName,
-    history::RevisionRange,
+    history::{RevisionRange, SegmentName},
     lineage::{SeveralLines, SharedName},
 };
 use std::{io, path::PathBuf};
@@ -20,6 +20,11 @@ pub enum HistoryError {
     NotCaptured { cluster: ClusterName, waited: std::time::Duration },
     #[error("history cannot be read beyond revision {}: {why}", missing.after)]
     Unreadable { missing: RevisionRange, why: String },
+    #[error(
+        "history is not authenticated beyond revision {}: segment {segment} claims to be from {:.0}, and has no valid tag",
+        missing.after, segment.until
+    )]
+    Unauthenticated { cluster: ClusterName, missing: RevisionRange, segment: Box<SegmentName> },
     #[error("history cannot be read")]
     OnlyBackup { backup: BackupId, source: Box<HistoryError> },
     #[error("{first} and {second} differ in revision {revision}")]
@@ -111,6 +116,9 @@ impl HistoryError {
                     .about(backup.to_string()),
             ),
             Self::Unreadable { missing, .. } => go_back_to(format!("revision:{}", missing.after)),
+            Self::Unauthenticated { cluster, missing, segment } => {
+                (FailureKind::Refused, advise_unauthenticated(cluster, **segment, missing.after))
+            }
             Self::Conflict { revision, .. } => go_back_to(format!("revision:{}", revision.0 - 1)),
             Self::WrongHash { base, .. } => go_back_to(base.to_string()),
             Self::WrongBase(id) => (
@@ -182,6 +190,21 @@ impl HistoryError {
         matches!(self, Self::Conflict { first, second, .. }
             if first.starts_with("segment ") && second.starts_with("segment "))
     }
+}
+
+/// Advises on a segment whose changes after the revision `authenticated` have no valid tag.
+pub fn advise_unauthenticated(
+    cluster: &ClusterName,
+    segment: SegmentName,
+    authenticated: Revision,
+) -> Advice {
+    advise!(
+        "if it is not yours, delete {} in the repository, or select the point revision:{}",
+        "if it is, accept it with `lifeboat confirm --unauthenticated`",
+        "read it without the check" => AllowUnauthenticated,
+    )
+    .about(segment.path(cluster))
+    .about(authenticated.to_string())
 }
 
 impl Explain for HistoryError {

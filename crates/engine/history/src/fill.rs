@@ -62,6 +62,7 @@ impl HistoryAccess {
             revisions: gap,
             ended,
             previous,
+            cluster: self.cluster.clone(),
             encoding: encoding.clone(),
             data_dir: member.data_dir.clone(),
         };
@@ -191,6 +192,7 @@ struct Gap {
     ended: Timestamp,
     /// The block that ends where the gap begins.
     previous: BlockIndex,
+    cluster: repository::ClusterName,
     encoding: Encoding,
     data_dir: PathBuf,
 }
@@ -260,7 +262,9 @@ impl GapFiller {
 
     fn send(&mut self) -> Result<(), HistoryError> {
         // If nobody takes it, the store has failed, and that is the error that is told.
-        let _ = self.blocks.blocking_send(self.draft.take().seal(&self.gap.encoding)?);
+        let _ = self
+            .blocks
+            .blocking_send(self.draft.take().seal(&self.gap.cluster, &self.gap.encoding)?);
         Ok(())
     }
 }

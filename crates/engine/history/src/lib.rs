@@ -49,7 +49,7 @@ pub use choice::{ChosenPoint, ReplayPlan};
 pub use cluster_state::ClusterState;
 pub use content::{BlockContent, BlockDraft, Change, Checkpoint, RevisionChanges};
 pub use doubts::{Doubt, Severity};
-pub use error::HistoryError;
+pub use error::{HistoryError, advise_unauthenticated};
 pub use key_loss::KeyLoss;
 pub use key_trend::{KeyCount, KeyTrend};
 pub use point::RestorePoint;
@@ -75,13 +75,23 @@ pub struct HistoryAccess {
     pub repository: Repository,
     /// The cluster's name there.
     pub cluster: ClusterName,
-    /// The keys of what is encrypted. Choosing a point takes them only if it [names a key](RestorePoint::names_key).
+    /// The keys of what is encrypted.
     pub identities: Identities,
     /// Where temporary files are made; they have no name.
     pub spool_dir: PathBuf,
 }
 
 impl HistoryAccess {
+    /// Data is authenticated with the identities, and with the keys that the repository has.
+    pub fn new(
+        repository: Repository,
+        cluster: ClusterName,
+        identities: Identities,
+        spool_dir: PathBuf,
+    ) -> Self {
+        Self { repository: repository.with_identities(&identities), cluster, identities, spool_dir }
+    }
+
     /// Says what can be restored.
     pub async fn read_status(&self) -> Result<HistoryStatus, HistoryError> {
         let (catalog, listing) = self.list().await?;

@@ -261,6 +261,18 @@ impl HistoryAccess {
             Err(HistoryError::Unreadable { missing, why }) => {
                 return Ok(vec![(missing, ProofOutcome::Damaged(why))]);
             }
+            // That is no damage, and the revisions before it can still be verified.
+            Err(error @ HistoryError::Unauthenticated { missing, .. }) => {
+                warnings.push(error.to_string());
+                let before = RevisionRange { last: missing.after, ..revisions };
+                if before.is_empty() {
+                    return Ok(Vec::new());
+                }
+                return Box::pin(
+                    self.prove_interval(timeline, base, None, before, options, warnings),
+                )
+                .await;
+            }
             Err(error @ HistoryError::Conflict { revision, .. }) => {
                 if options.record
                     && error.is_between_segments()

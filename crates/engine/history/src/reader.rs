@@ -8,13 +8,14 @@ use crate::{
 };
 use codec::Identities;
 use data_dir::TimeBounds;
+use etcd_schema::ClusterId;
 use futures::future::join_all;
 use jiff::Timestamp;
 use repository::{
-    RepositoryError,
+    ClusterName, RepositoryError,
     history::{
-        Block, BlockError, BlockIndex, EMPTY_BLOCK_BYTES, HistoryCatalog, ListedSegment,
-        RevisionRange, SEGMENT_BYTES_MAX, SegmentName, TimelineHistory, TimelineId,
+        Block, BlockCheck, BlockError, BlockIndex, EMPTY_BLOCK_BYTES, HistoryCatalog,
+        ListedSegment, RevisionRange, SEGMENT_BYTES_MAX, SegmentName, TimelineHistory, TimelineId,
         VanishedSegments,
     },
 };
@@ -23,11 +24,14 @@ use std::{
     collections::{BTreeSet, VecDeque},
 };
 use stores::REQUESTS_PARALLEL;
-use tokio::sync::mpsc;
+use tokio::{runtime::Handle, sync::mpsc};
 use units::Revision;
 
 /// How many segments are read at each end of an idle period, and on each side of a time in it.
 const IDLE_KEPT: usize = 32;
+
+/// How many skipped blocks are remembered. An hour of a second capture has 360.
+const UNOPENED_MAX: usize = 10_000;
 
 /// Which segments a reader gets.
 #[derive(Clone, Copy)]
@@ -63,7 +67,8 @@ pub(crate) type FetchedSegment = (SegmentName, Vec<Block>, Option<BlockError>);
 enum Decoded {
     Block(SegmentName, BlockIndex, BlockContent),
     Damage(SegmentName, String),
-    /// No key opens the block. While history is encrypted anew, another segment has it for other keys.
+    /// No key opens the block, or it is not authenticated. Another segment may have its revisions:
+    /// while history is encrypted again, or while an earlier release captures too.
     Unopened(RevisionRange, HistoryError),
 }
 
@@ -85,6 +90,8 @@ pub(crate) struct ReadSummary {
     pub(crate) cluster: Option<ClusterState>,
     /// The latest sample that was taken while the cluster was at the last revision.
     pub(crate) final_cluster: Option<ClusterState>,
+    /// The etcd cluster that the revisions are of, if they record it.
+    pub(crate) cluster_id: Option<ClusterId>,
     /// The last revision that has a put.
     pub(crate) last_put: Revision,
     /// The largest database size in any sample that was read.
@@ -138,7 +145,13 @@ impl HistoryAccess {
         consume: impl FnOnce(ChangeReader) -> Result<T, HistoryError> + Send + 'static,
     ) -> Result<T, HistoryError> {
         let ((to_decoder, fetched), (to_reader, decoded)) = (mpsc::channel(1), mpsc::channel(2));
-        let identities = self.identities.clone();
+        let repository = self.repository.clone().with_identities(&self.identities);
+        let decoder = Decoder {
+            cluster: self.cluster.clone(),
+            identities: self.identities.clone(),
+            check: repository.check_blocks(&self.cluster).await?,
+            runtime: Handle::current(),
+        };
         let feeding = async {
             let (timeline, segments, is_partial) = match source {
                 SegmentSource::All(all) => {
@@ -158,7 +171,7 @@ impl HistoryAccess {
         };
         let (fed, _, consumed) = futures::join!(
             feeding,
-            run_blocking(move || decode_segments(fetched, revisions, &identities, &to_reader)),
+            run_blocking(move || decode_segments(fetched, revisions, &decoder, &to_reader)),
             run_blocking(move || consume(ChangeReader { decoded, revisions })),
         );
         // To the reader, a store that has failed looks like history that ends.
@@ -289,33 +302,59 @@ fn take_batch(segments: &mut VecDeque<ListedSegment>) -> Vec<SegmentName> {
     names
 }
 
+/// Decrypts and authenticates blocks, on a thread that may block.
+struct Decoder {
+    cluster: ClusterName,
+    identities: Identities,
+    check: BlockCheck,
+    /// Fetches the adoption records, if a block has no tag.
+    runtime: Handle,
+}
+
+impl Decoder {
+    fn decode(&self, segment: SegmentName, block: Block) -> Decoded {
+        let object = format!("segment {segment}");
+        let revisions = block.index.revisions();
+        let content = match block.open(&object, &self.identities) {
+            Ok(content) => content,
+            Err(error) if error.is_damage() => {
+                return Decoded::Damage(segment, etcd_live::one_line(&error));
+            }
+            Err(error) => return Decoded::Unopened(revisions, error.into()),
+        };
+        match self.runtime.block_on(self.check.accepts(&block, Some(&content))) {
+            Ok(true) => match BlockContent::parse(content, &block.index) {
+                Some(content) => Decoded::Block(segment, block.index, content),
+                None => {
+                    Decoded::Damage(segment, format!("{object}: a block does not match its index"))
+                }
+            },
+            Ok(false) => {
+                let cluster = self.cluster.clone();
+                let segment = Box::new(segment);
+                let error = HistoryError::Unauthenticated { cluster, missing: revisions, segment };
+                Decoded::Unopened(revisions, error)
+            }
+            Err(error) => Decoded::Unopened(revisions, error.into()),
+        }
+    }
+}
+
 /// Returns `None` if the reader has gone before the end.
 fn decode_segments(
     mut fetched: mpsc::Receiver<FetchedSegment>,
     revisions: RevisionRange,
-    identities: &Identities,
+    decoder: &Decoder,
     to_reader: &mpsc::Sender<Decoded>,
 ) -> Option<()> {
     while let Some((name, blocks, error)) = fetched.blocking_recv() {
-        let object = format!("segment {name}");
         for block in blocks.into_iter().filter(|block| block.index.revisions().touches(revisions)) {
-            let decoded = match block
-                .open(&object, identities)
-                .map(|content| BlockContent::parse(content, &block.index))
-            {
-                Ok(Some(content)) => Decoded::Block(name, block.index, content),
-                Ok(None) => {
-                    Decoded::Damage(name, format!("{object}: a block does not match its index"))
-                }
-                Err(error) if error.is_damage() => {
-                    Decoded::Damage(name, etcd_live::one_line(&error))
-                }
-                Err(error) => Decoded::Unopened(block.index.revisions(), error.into()),
-            };
-            to_reader.blocking_send(decoded).ok()?;
+            to_reader.blocking_send(decoder.decode(name, block)).ok()?;
         }
         if let Some(error) = error {
-            to_reader.blocking_send(Decoded::Damage(name, format!("{object}: {error}"))).ok()?;
+            to_reader
+                .blocking_send(Decoded::Damage(name, format!("segment {name}: {error}")))
+                .ok()?;
         }
     }
     Some(())
@@ -348,7 +387,9 @@ impl ChangeReader {
         let RevisionRange { after, last } = self.revisions;
         let (mut summary, mut seen, mut damage) =
             (ReadSummary::default(), SeenRevisions::default(), Vec::new());
-        let (mut missing, mut unopened) = (self.revisions, None);
+        let mut missing = self.revisions;
+        // Why the blocks were skipped that have revisions which are still missing.
+        let mut unopened: Vec<(RevisionRange, HistoryError)> = Vec::new();
         while let Some(decoded) = self.decoded.blocking_recv() {
             let (name, index, content) = match decoded {
                 Decoded::Block(name, index, content) => (name, index, content),
@@ -357,14 +398,16 @@ impl ChangeReader {
                     continue;
                 }
                 Decoded::Unopened(revisions, error) => {
-                    if revisions.after <= missing.after && missing.after < revisions.last {
-                        unopened = Some(error);
+                    unopened.retain(|(skipped, _)| skipped.last > missing.after);
+                    if revisions.last > missing.after && unopened.len() < UNOPENED_MAX {
+                        unopened.push((revisions, error));
                     }
                     continue;
                 }
             };
             if index.after > missing.after {
-                if unopened.is_some() && name.revisions.after <= missing.after {
+                let is_skipped = unopened.iter().any(|(skipped, _)| has_next(*skipped, missing));
+                if is_skipped && name.revisions.after <= missing.after {
                     continue;
                 }
                 missing.last = index.after;
@@ -386,7 +429,9 @@ impl ChangeReader {
                     if changes.changes.iter().any(|change| !change.is_delete) {
                         summary.last_put = revision;
                     }
-                    unopened = None;
+                    if content.cluster_id != 0 {
+                        summary.cluster_id = Some(ClusterId(content.cluster_id));
+                    }
                     (missing.after, summary.auth_changed) = (revision, index.auth.changed);
                 }
             }
@@ -409,10 +454,22 @@ impl ChangeReader {
                 damage.into_iter().find(|(revisions, _)| revisions.reaches(missing.first()));
             let why =
                 cause.map_or_else(|| format!("no segment contains {missing}"), |(_, why)| why);
-            return Err(unopened.unwrap_or(HistoryError::Unreadable { missing, why }));
+            let skipped = unopened.into_iter().rfind(|(skipped, _)| has_next(*skipped, missing));
+            return Err(match skipped {
+                Some((_, HistoryError::Unauthenticated { cluster, segment, .. })) => {
+                    HistoryError::Unauthenticated { cluster, missing, segment }
+                }
+                Some((_, error)) => error,
+                None => HistoryError::Unreadable { missing, why },
+            });
         }
         Ok(ReadSummary { damage: damage.into_iter().map(|(_, why)| why).collect(), ..summary })
     }
+}
+
+/// Whether a block has the first of the missing revisions.
+fn has_next(block: RevisionRange, missing: RevisionRange) -> bool {
+    block.after <= missing.after && missing.after < block.last
 }
 
 /// The checksums of the revisions that a later segment may have again: for each segment, its first new revision and those from there.

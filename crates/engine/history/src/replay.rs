@@ -133,6 +133,7 @@ impl HistoryAccess {
         let fetched = self.fetch_backup(base, watcher).await?;
         let (id, after, dir, watcher) =
             (base.id, base.etcd.revision, self.spool_dir.clone(), watcher.clone());
+        let cluster_id = base.etcd.cluster_id.clone();
         let (status_hash, mut key_trend) = (base.etcd.hash, KeyTrend::after(base, 0));
         self.read_changes_from(source, RevisionRange { after, last }, move |reader| {
             let base = fetched
@@ -149,6 +150,16 @@ impl HistoryAccess {
                 })?;
                 Ok(())
             })?;
+            // No tag covers a timeline's description, which is what pairs it with its bases.
+            if let Some((of_history, of_base)) = summary.cluster_id.zip(cluster_id)
+                && of_history.to_string() != of_base
+            {
+                return Err(HistoryError::Conflict {
+                    revision: after,
+                    first: format!("backup {id}"),
+                    second: format!("the history of cluster ID {of_history}"),
+                });
+            }
             match summary.joint.zip(sum_last_revision(&base)) {
                 Some(((of_history, segment), of_base)) if of_history != of_base => {
                     Err(HistoryError::Conflict {

@@ -158,7 +158,10 @@ impl Archive {
         });
         self.access
             .repository
-            .write_segment(&self.access.cluster, &[draft.seal(&self.target.encoding).unwrap()])
+            .write_segment(
+                &self.access.cluster,
+                &[draft.seal(&self.access.cluster, &self.target.encoding).unwrap()],
+            )
             .await
             .unwrap()
             .unwrap()
@@ -578,7 +581,7 @@ async fn the_present_is_not_marked_while_a_capture_still_catches_up() {
     let mut store = async |revision, received, caught_up| {
         draft.push(archive.watch[&revision].clone(), received);
         (draft.index.until, draft.index.caught_up) = (received, caught_up);
-        let block = draft.take().seal(&archive.target.encoding).unwrap();
+        let block = draft.take().seal(&archive.access.cluster, &archive.target.encoding).unwrap();
         repository.write_segment(cluster, &[block]).await.unwrap();
     };
     // A stopped capture whose clock was ahead has left this.

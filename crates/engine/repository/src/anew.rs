@@ -13,11 +13,12 @@
 //! `<member ID>.rolled-back` records that a user has rolled back the restore that created this
 //! member. The return to the earlier data is then not a loss. Earlier releases ignore it too.
 //!
-//! The notes of [pruned](crate::prune) backups are stored here as well, so that they need no listing
-//! of their own.
+//! The notes of [pruned](crate::prune) backups and the [adoption](crate::adoption) records are stored
+//! here as well, so that they need no listing of their own.
 
 use crate::{
     BackupId, ClusterName, Manifest,
+    adoption::{BACKUPS_SUFFIX, HISTORY_SUFFIX},
     lineage::Annotations,
     listing::{Listing, Target},
     prune::PRUNED_SUFFIX,
@@ -29,6 +30,15 @@ use serde::Serialize;
 pub(crate) const ALONE_SUFFIX: &str = ".alone.json";
 
 const ROLLED_BACK_SUFFIX: &str = ".rolled-back";
+
+/// What the names in a cluster's directory of notes record.
+pub(crate) struct Notes {
+    /// Without the losses of pins.
+    pub(crate) annotations: Annotations,
+    pub(crate) pruned: Vec<BackupId>,
+    /// The paths of the adoption records.
+    pub(crate) adoptions: Vec<String>,
+}
 
 #[derive(Serialize)]
 struct AnewNote {
@@ -150,12 +160,7 @@ impl Repository {
         Ok(create_json(self.store(), &path, &note).await.or_else(accept_existing)?)
     }
 
-    /// What the notes record, and the backups that are noted as pruned. The losses of pins are not
-    /// included.
-    pub(crate) async fn list_notes(
-        &self,
-        cluster: &ClusterName,
-    ) -> Result<(Annotations, Vec<BackupId>), RepositoryError> {
+    pub(crate) async fn list_notes(&self, cluster: &ClusterName) -> Result<Notes, RepositoryError> {
         let prefix = notes_folder(cluster);
         let entries = self.store().list(&prefix).await?;
         let stems = |suffix: &'static str| {
@@ -171,7 +176,11 @@ impl Repository {
             rolled_back: stems(ROLLED_BACK_SUFFIX).into_iter().map(str::to_owned).collect(),
             pinned: Vec::new(),
         };
-        Ok((annotations, backups(PRUNED_SUFFIX)))
+        let is_adoption =
+            |path: &&String| path.ends_with(BACKUPS_SUFFIX) || path.ends_with(HISTORY_SUFFIX);
+        let adoptions =
+            entries.iter().map(|entry| &entry.path).filter(is_adoption).cloned().collect();
+        Ok(Notes { annotations, pruned: backups(PRUNED_SUFFIX), adoptions })
     }
 }
 

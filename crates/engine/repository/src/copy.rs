@@ -13,6 +13,7 @@
 //! * What is there already is skipped, so a copy that was cut goes on by being run again.
 //! * Stored bytes are copied as they are, and their SHA-256 must be the manifest's. Where the destination wants
 //!   other recipients, the content is proved instead, compressed anew and encrypted to them.
+//! * Tags are copied with the bytes. A copy that is encoded again is tagged only if its original is authenticated.
 //! * One backup that cannot be copied does not keep the others, unless the destination cannot be reached.
 //!
 //! Clearing what a broken copy left opens a door that was closed to it. If that copy was not dead but slept through
@@ -22,6 +23,7 @@
 use crate::{
     BackupId, ClusterName, Manifest,
     anew::ALONE_SUFFIX,
+    authentication::UNTAGGED_FIELDS,
     keep::Pin,
     layout::backup_folder,
     lease::{BackupRun, Clock, Holder, LeaseError, Terms, WriterLease},
@@ -35,13 +37,14 @@ use crate::{
 use advice::{Advice, Explain, FailureKind, advise};
 use codec::{Bandwidth, CodecError, ContentDigest, Encoding, ExpectedObject, Identities};
 use futures::stream::StreamExt;
+use serde_json::Value;
 use sha2::{Digest, Sha256};
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt, io,
     sync::Arc,
 };
-use stores::{ObjectWriter, Store, StoreError};
+use stores::{ObjectWriter, StoreError};
 
 /// How the copies are stored.
 #[derive(Clone, Debug, Default)]
@@ -135,6 +138,9 @@ pub enum CopyError {
     /// The destination has it, but no good one.
     #[error("{id} already exists in the destination but is not usable: {unfit}")]
     There { id: BackupId, unfit: UnfitReason },
+    /// The destination has it, but nothing shows that it is the original's copy.
+    #[error("{id} already exists in the destination, but is not authenticated there")]
+    Unauthenticated { id: BackupId },
     /// The destination has something of that name that cannot be read.
     #[error("{id} already exists in the destination, but its manifest cannot be read")]
     Unreadable { id: BackupId },
@@ -180,7 +186,7 @@ impl Explain for CopyError {
             Self::Differs { .. } => {
                 advise!("run `lifeboat verify` on the source repository, and copy another backup")
             }
-            Self::There { .. } | Self::Unreadable { .. } => {
+            Self::There { .. } | Self::Unreadable { .. } | Self::Unauthenticated { .. } => {
                 advise!("delete that backup's directory in the destination, then copy again")
             }
             Self::Codec(source) => source.advice(),
@@ -208,7 +214,17 @@ pub async fn copy(
     ids: &[BackupId],
     options: &CopyOptions,
 ) -> Result<CopyReport, RepositoryError> {
-    let (mut originals, there) = futures::try_join!(from.backups(cluster), to.backups(cluster))?;
+    let from = &match &options.storage {
+        CopyStorage::Anew { identities, .. } => from.clone().with_identities(identities),
+        CopyStorage::AsIs => from.clone(),
+    };
+    let (mut originals, mut there) =
+        futures::try_join!(from.backups(cluster), to.backups(cluster))?;
+    // The first tagged copy would set aside the earlier ones, which the source may have pruned.
+    let has_adopted = originals.requires_tags && to.adopt_earlier_data(&there).await?.is_some();
+    if from.copy_adoptions(&originals, to, &there).await? || has_adopted {
+        there = to.backups_again(there).await?;
+    }
     // Before any backup: the copies must not be in another order than the originals, not even for a moment.
     for id in originals.confirmed_alone.iter().filter(|id| !there.confirmed_alone.contains(id)) {
         to.write_note(cluster, *id, ALONE_SUFFIX, None, options.clock.now()).await?;
@@ -221,7 +237,7 @@ pub async fn copy(
     }
     let unreadable = std::mem::take(&mut originals.unreadable).into_iter();
     let mut unreadable: BTreeMap<_, _> = unreadable.map(|one| (one.id, one.error)).collect();
-    let copier = Copier { from: from.store(), to, cluster, originals: &originals, options };
+    let copier = Copier { from, to, cluster, originals: &originals, options };
     let started = |id: &BackupId| originals.get(*id).map(|backup| backup.manifest.started);
     let mut ids = ids.to_vec();
     ids.sort_by_key(|id| (started(id), *id));
@@ -268,7 +284,7 @@ fn is_unknown_to(source: &Listing, id: BackupId) -> bool {
 }
 
 struct Copier<'a> {
-    from: &'a Store,
+    from: &'a Repository,
     to: &'a Repository,
     cluster: &'a ClusterName,
     originals: &'a Listing,
@@ -287,7 +303,12 @@ impl Copier<'_> {
         let original = self.originals.get(id);
         let original = original
             .ok_or_else(|| CopyError::NoSuchBackup { cluster: self.cluster.clone(), id })?;
-        if let Some(found) = there.get(id) {
+        if there.unauthenticated.iter().any(|backup| backup.id() == id)
+            && original.authenticity.is_authenticated() == Some(true)
+        {
+            return Err(CopyError::Unauthenticated { id });
+        }
+        if let Some(found) = there.list_all().find(|backup| backup.id() == id) {
             return is_good(found).map(|()| CopyOutcome::Present);
         }
         // What was never verified is no worse for being copied.
@@ -318,7 +339,7 @@ impl Copier<'_> {
             return CopyOutcome::Failed(error);
         }
         let is_manifest = |path: &str| manifest_generation(object_name_of(path)).is_some();
-        match self.from.list(&backup_folder(self.cluster, id)).await {
+        match self.from.store().list(&backup_folder(self.cluster, id)).await {
             Ok(left) if !left.iter().any(|entry| is_manifest(&entry.path)) => CopyOutcome::Pruned,
             _ => CopyOutcome::Failed(error),
         }
@@ -339,9 +360,47 @@ impl Copier<'_> {
         }
         let mut manifest = lease.keep(self.store_objects(original)).await??;
         manifest.fence = lease.fence();
-        lease.commit(&manifest).await?;
+        match &self.options.storage {
+            CopyStorage::AsIs if !manifest.tags.is_empty() => {
+                let json = self.keep_unknown_fields(&original.manifest, &manifest).await?;
+                lease.commit_json(&manifest, json).await?;
+            }
+            CopyStorage::AsIs => lease.commit(&manifest).await?,
+            CopyStorage::Anew { encoding, .. } => {
+                manifest.tags.clear();
+                if original.authenticity.is_authenticated() == Some(true) {
+                    manifest.tag(&self.from.keys_for_rewrite(self.cluster, encoding));
+                }
+                lease.commit(&manifest).await?;
+            }
+        }
         let include = manifest.include.as_ref().map_or(0, |include| include.object.stored.bytes);
         Ok(CopyOutcome::Copied { bytes: manifest.object.stored.bytes + include })
+    }
+
+    /// Returns the stored form of `copy`. Tags cover the fields of later releases too, so it is the
+    /// original's stored form, with only the fields changed that no tag covers.
+    async fn keep_unknown_fields(
+        &self,
+        original: &Manifest,
+        copy: &Manifest,
+    ) -> Result<Vec<u8>, CopyError> {
+        let json = self.from.store().read(&original.path(), MANIFEST_BYTES_MAX).await?;
+        let changed = copy.to_value();
+        let mut stored: Value = serde_json::from_slice(&json).unwrap_or_default();
+        if serde_json::from_value(stored.clone()).ok().as_ref() != Some(original) {
+            // It was replaced since the listing, so it does not describe the copied objects.
+            stored = changed.clone();
+        }
+        for (parent, name) in UNTAGGED_FIELDS {
+            if let Some(Value::Object(fields)) = stored.pointer_mut(parent) {
+                match changed.pointer(&format!("{parent}/{name}")) {
+                    Some(value) => fields.insert(name.to_owned(), value.clone()),
+                    None => fields.remove(name),
+                };
+            }
+        }
+        Ok(serde_json::to_vec_pretty(&stored).expect("a JSON value is plain data"))
     }
 
     /// Removes what a broken copy left; says whether there is no backup.
@@ -437,7 +496,7 @@ impl Copier<'_> {
         writer: &mut dyn ObjectWriter,
     ) -> Result<(), CopyError> {
         let expected = &part.expected.stored;
-        let mut pieces = self.from.reader(&part.from).await?;
+        let mut pieces = self.from.store().reader(&part.from).await?;
         let (mut hash, mut bytes) = (Sha256::new(), 0_u64);
         while let Some(piece) = pieces.next().await {
             let piece = piece?;
@@ -467,7 +526,8 @@ impl Copier<'_> {
         let download = async {
             let (from, expected) = (&part.from, part.expected);
             let decoded =
-                codec::download(self.from, from, expected, identities, writer, |_| {}).await;
+                codec::download(self.from.store(), from, expected, identities, writer, |_| {})
+                    .await;
             // Closes the pipe, so that the other end sees the end.
             decoded.map(|decoded| decoded.ends)
         };

@@ -272,6 +272,16 @@ impl WriterLease {
     ///
     /// If the manifest is not of the run that was begun.
     pub async fn commit(&self, manifest: &Manifest) -> Result<(), LeaseError> {
+        let json = serde_json::to_vec_pretty(manifest).expect("a manifest is plain data");
+        self.commit_json(manifest, json).await
+    }
+
+    /// Like [`commit`](Self::commit), for a manifest whose stored form has further fields.
+    pub(crate) async fn commit_json(
+        &self,
+        manifest: &Manifest,
+        json: Vec<u8>,
+    ) -> Result<(), LeaseError> {
         let mut claim = self.claim.lock().await;
         let run = claim.run.clone().expect("a run is begun before it is committed");
         assert_eq!(
@@ -279,7 +289,7 @@ impl WriterLease {
             (manifest.id, manifest.scheduled_for, &manifest.cluster),
             "the manifest of the run that was begun"
         );
-        self.create_manifest(manifest).await?;
+        self.create_manifest(manifest, json).await?;
         claim.run = None;
         // The next backup must be compared with the cluster's last state, not with an old file.
         if manifest.superseded.is_none() {
@@ -289,14 +299,13 @@ impl WriterLease {
         Ok(())
     }
 
-    async fn create_manifest(&self, manifest: &Manifest) -> Result<(), LeaseError> {
+    async fn create_manifest(&self, manifest: &Manifest, json: Vec<u8>) -> Result<(), LeaseError> {
         let path = manifest_path(&self.cluster, manifest.id);
         if !self.store.is_create_only()
             && let Some(found) = read_committed(&self.store, &path).await?
         {
             return self.compare_with_found(manifest, found);
         }
-        let json = serde_json::to_vec_pretty(manifest).expect("a manifest is plain data");
         let Err(error) = self.store.create(&path, json.into()).await else { return Ok(()) };
         // Also when it failed otherwise: the answer may have been lost, not the request.
         match read_committed(&self.store, &path).await {

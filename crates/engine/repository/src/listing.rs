@@ -8,14 +8,16 @@
 
 use crate::{
     BackupId, ClusterName, Manifest,
+    authentication::Authenticity,
     checks::{CheckRecord, DAMAGED, last_verified},
     keep::{PinName, Pins},
     layout::backups_folder,
-    lineage::{Annotations, Lineage, Loss},
+    lineage::{Lineage, Loss},
     manifest::{FORMAT, MANIFEST_BYTES_MAX, ManifestContent, ManifestObject, manifest_generation},
     repository::{Repository, RepositoryError},
     retention::{RetentionCandidate, Soundness},
 };
+use codec::ClusterKeys;
 use futures::{
     future::BoxFuture,
     stream::{self, StreamExt},
@@ -31,6 +33,7 @@ mod files;
 mod find;
 mod index;
 pub mod order;
+mod set_aside;
 mod window;
 
 pub use files::{FoundFiles, find_host_address, find_own_address, is_local};
@@ -44,8 +47,16 @@ pub use window::NAME_DELAY_MAX;
 pub struct Listing {
     /// The cluster whose backups are listed.
     pub cluster: ClusterName,
-    /// Its backups, newest first.
+    /// Its backups, newest first. If it requires tags, these are only the authenticated ones.
     pub backups: Vec<ListedBackup>,
+    /// The backups that are set aside, by the start time that they claim, the latest first.
+    pub unauthenticated: Vec<ListedBackup>,
+    /// Whether only authenticated data counts.
+    pub requires_tags: bool,
+    /// The paths of the adoption records.
+    pub(crate) adoptions: Vec<String>,
+    /// The public keys of the keys that it was authenticated with.
+    pub(crate) own_recipients: Vec<String>,
     /// Folders that are no backups, in the order of their names.
     pub orphans: Vec<OrphanFolder>,
     /// Folders of which it cannot be said what they are, in the order of their names.
@@ -80,6 +91,8 @@ pub struct ListedBackup {
     pub generation: u32,
     /// Whether all its objects are there.
     pub state: State,
+    /// Whether a holder of the cluster's key has written it.
+    pub authenticity: Authenticity,
     /// Whether a check has found it damaged.
     pub is_damaged: bool,
     /// Names of the pins on it.
@@ -210,6 +223,37 @@ impl OrphanFolder {
 }
 
 impl Listing {
+    pub(crate) fn empty(cluster: ClusterName) -> Self {
+        Self {
+            cluster,
+            backups: Vec::new(),
+            unauthenticated: Vec::new(),
+            requires_tags: false,
+            adoptions: Vec::new(),
+            own_recipients: Vec::new(),
+            orphans: Vec::new(),
+            unreadable: Vec::new(),
+            pins: Pins::default(),
+            vanished: Vec::new(),
+            pruned: Vec::new(),
+            began_anew: Vec::new(),
+            confirmed_alone: Vec::new(),
+            rolled_back: Vec::new(),
+            lineage: Lineage::default(),
+            checks: Vec::new(),
+            highest_revision: Revision::UNSET,
+        }
+    }
+
+    fn add_folder(&mut self, folder: FolderContent) {
+        match folder {
+            FolderContent::Backup(backup) => self.backups.push(*backup),
+            FolderContent::Orphan(orphan) => self.orphans.push(orphan),
+            FolderContent::Unreadable(folder) => self.unreadable.push(folder),
+            FolderContent::Gone => {}
+        }
+    }
+
     /// The unreadable manifest that decides how a job fails: a damaged one, if there is any.
     pub fn worst_unreadable(&self) -> Option<&UnreadableBackup> {
         self.unreadable.iter().find(|it| it.error.is_damage()).or(self.unreadable.first())
@@ -338,7 +382,8 @@ impl Repository {
         })
     }
 
-    /// Reads the manifests of the backups whose names match. Unreadable ones are omitted.
+    /// Reads the manifests of the backups whose names match. Unreadable ones are omitted, and so are
+    /// untagged ones next to tagged ones.
     pub(crate) async fn read_matching_manifests(
         &self,
         cluster: &ClusterName,
@@ -347,16 +392,23 @@ impl Repository {
         let prefix = backups_folder(cluster);
         let mut folders = into_folders(&prefix, self.store().list(&prefix).await?);
         folders.retain(|id, _| matches(*id));
-        let reads: Vec<_> =
-            folders.into_iter().map(|(id, objects)| self.read_folder(id, objects, None)).collect();
+        let keys = self.cluster_keys(cluster);
+        let reads: Vec<_> = folders
+            .into_iter()
+            .map(|(id, objects)| self.read_folder(id, objects, None, &keys))
+            .collect();
         let mut reads = stream::iter(reads).buffer_unordered(REQUESTS_PARALLEL);
-        let mut manifests = Vec::new();
+        let mut backups = Vec::new();
         while let Some(folder) = reads.next().await {
             if let FolderContent::Backup(backup) = folder? {
-                manifests.push(backup.manifest);
+                backups.push(backup);
             }
         }
-        Ok(manifests)
+        let is_tagged = |backup: &ListedBackup| backup.authenticity == Authenticity::Tagged;
+        if backups.iter().any(|backup| is_tagged(backup)) {
+            backups.retain(|backup| is_tagged(backup));
+        }
+        Ok(backups.into_iter().map(|backup| backup.manifest).collect())
     }
 
     async fn list_backups(
@@ -367,7 +419,7 @@ impl Repository {
         window: Option<SearchWindow<'_>>,
     ) -> Result<Listing, RepositoryError> {
         let prefix = backups_folder(cluster);
-        let (entries, checks, (notes, pruned)) = futures::try_join!(
+        let (entries, checks, notes) = futures::try_join!(
             async {
                 self.store().list_by_pages(&prefix, page_ends).await.map_err(RepositoryError::from)
             },
@@ -377,17 +429,30 @@ impl Repository {
         let last_verified = last_verified(&checks);
 
         let mut unread = into_folders(&prefix, entries);
-        let (mut backups, mut orphans, mut unreadable) = (Vec::new(), Vec::new(), Vec::new());
+        let mut listing = Listing {
+            pruned: notes.pruned,
+            adoptions: notes.adoptions,
+            began_anew: notes.annotations.confirmed,
+            confirmed_alone: notes.annotations.confirmed_alone,
+            rolled_back: notes.annotations.rolled_back,
+            checks,
+            ..Listing::empty(cluster.clone())
+        };
+        let keys = self.cluster_keys(cluster);
         let mut known: HashMap<_, _> = known
             .into_iter()
             .filter(|known| known.manifest.format == FORMAT && known.manifest.cluster == *cluster)
             .map(|known| (known.manifest.id, known))
             .collect();
+        let cached = known.keys().copied().collect();
         for round in 0.. {
             let ids: Vec<_> = unread.keys().copied().collect();
+            // Untagged backups must not hide the tagged ones from the window.
+            let has_untagged =
+                listing.backups.iter().any(|backup| backup.authenticity == Authenticity::Missing);
             let ids = match &window {
-                Some(window) => window.choose_next(ids, &backups, round),
-                None => ids,
+                Some(window) if !has_untagged => window.choose_next(ids, &listing.backups, round),
+                _ => ids,
             };
             if ids.is_empty() {
                 break;
@@ -395,71 +460,48 @@ impl Repository {
             let chosen: Vec<_> = ids.iter().filter_map(|id| unread.remove_entry(id)).collect();
             let read = chosen
                 .into_iter()
-                .map(|(id, objects)| self.read_folder(id, objects, known.remove(&id)));
+                .map(|(id, objects)| self.read_folder(id, objects, known.remove(&id), &keys));
             let mut folders = stream::iter(read).buffer_unordered(REQUESTS_PARALLEL);
             while let Some(folder) = folders.next().await {
-                match folder? {
-                    FolderContent::Backup(backup) => backups.push(*backup),
-                    FolderContent::Orphan(orphan) => orphans.push(orphan),
-                    FolderContent::Unreadable(folder) => unreadable.push(folder),
-                    FolderContent::Gone => {}
-                }
+                listing.add_folder(folder?);
             }
         }
         // Read last: a pin on a backup of this listing that was set meanwhile is seen.
-        let pins = self.read_pins(cluster).await?;
-        for backup in &mut backups {
-            backup.pins = pins.on(backup.id());
+        listing.pins = self.read_pins(cluster).await?;
+        self.authenticate(&mut listing, &cached).await?;
+        for backup in listing.backups.iter_mut().chain(&mut listing.unauthenticated) {
+            backup.pins = listing.pins.on(backup.id());
             backup.last_check = last_verified.get(&backup.id()).copied();
         }
-        let manifests = backups.iter().map(|backup| &backup.manifest);
-        let annotations = Annotations { pinned: pins.list_losses(), ..notes };
-        let lineage = Lineage::of(manifests, &annotations, Timestamp::now());
-        let Annotations { confirmed: began_anew, confirmed_alone, rolled_back, .. } = annotations;
-        order::sort_newest_first(
-            &mut backups,
-            &[&began_anew[..], &confirmed_alone, &lineage.restarts].concat(),
-        );
-        orphans.sort_by_key(|orphan| orphan.id);
-        unreadable.sort_by_key(|folder| folder.id);
-        let cluster = cluster.clone();
+        listing.arrange();
+        listing.orphans.sort_by_key(|orphan| orphan.id);
+        listing.unreadable.sort_by_key(|folder| folder.id);
         let is_manifest =
             |it: &StoredObject| manifest_generation(object_name_of(&it.path)).is_some();
         unread.retain(|_, objects| objects.iter().any(is_manifest));
         let exists = |id: &BackupId| {
             unread.contains_key(id)
-                || backups.iter().any(|backup| backup.id() == *id)
-                || unreadable.iter().any(|folder| folder.id == *id)
+                || listing.list_all().any(|backup| backup.id() == *id)
+                || listing.unreadable.iter().any(|folder| folder.id == *id)
         };
-        let pinned = pins.pins.iter().map(|(name, pin)| (name.clone(), pin.id));
+        let pinned = listing.pins.pins.iter().map(|(name, pin)| (name.clone(), pin.id));
         let vanished = pinned.filter(|(_, id)| !exists(id)).collect();
-        let highest_revision = (unread.into_keys().chain(unreadable.iter().map(|it| it.id)))
-            .filter_map(|id| Revision::UNSET.checked_add(id.at_least()))
-            .chain(backups.iter().map(|backup| backup.manifest.etcd.revision))
-            .fold(Revision::UNSET, Ord::max);
-        Ok(Listing {
-            cluster,
-            backups,
-            orphans,
-            unreadable,
-            pins,
-            vanished,
-            pruned,
-            began_anew,
-            confirmed_alone,
-            rolled_back,
-            lineage,
-            checks,
-            highest_revision,
-        })
+        let highest_revision =
+            (unread.into_keys().chain(listing.unreadable.iter().map(|it| it.id)))
+                .filter_map(|id| Revision::UNSET.checked_add(id.at_least()))
+                .chain(listing.backups.iter().map(|backup| backup.manifest.etcd.revision))
+                .fold(Revision::UNSET, Ord::max);
+        Ok(Listing { vanished, highest_revision, ..listing })
     }
 
-    /// Says what a folder is, by its manifest of the highest generation that is one.
+    /// Says what a folder is, by its manifest of the highest generation that is one. A generation
+    /// without a valid tag does not hide an earlier one that has it.
     async fn read_folder(
         &self,
         id: BackupId,
         objects: Vec<StoredObject>,
         mut known: Option<KnownManifest>,
+        keys: &ClusterKeys,
     ) -> Result<FolderContent, RepositoryError> {
         let mut manifests: Vec<_> = objects
             .iter()
@@ -467,28 +509,35 @@ impl Repository {
             .collect();
         manifests.sort_by_key(|(generation, _)| *generation);
         let (mut is_abandoned, mut is_gone) = (false, false);
+        let mut untagged = None;
         for (generation, listed) in manifests.into_iter().rev() {
             let unchanged = known.take_if(|known| {
                 known.manifest.generation == generation && known.etag == listed.etag
             });
             let manifest = match unchanged {
-                Some(known) => Ok(Some(known.manifest)),
-                None => self.read_manifest(id, generation, &listed.path).await,
+                Some(KnownManifest { manifest, .. }) => {
+                    let authenticity = Authenticity::of_manifest(&manifest, keys);
+                    Ok(Some((manifest, authenticity)))
+                }
+                None => self.read_manifest(id, generation, &listed.path, keys).await,
             };
             match manifest {
-                Ok(Some(manifest)) => {
-                    return Ok(FolderContent::Backup(Box::new(describe_backup(
-                        manifest, generation, objects,
-                    ))));
+                Ok(Some((manifest, Authenticity::Missing))) => _ = untagged.get_or_insert(manifest),
+                Ok(Some((manifest, authenticity))) => {
+                    return Ok(describe_backup(manifest, authenticity, objects));
                 }
                 Ok(None) => is_abandoned = true,
                 // Deleted since it was listed.
                 Err(RepositoryError::Store(StoreError::NotFound { .. })) => is_gone = true,
                 Err(error) if error.is_unreachable() => return Err(error),
+                Err(_) if untagged.is_some() => break,
                 Err(error) => {
                     return Ok(FolderContent::Unreadable(UnreadableBackup { id, error, objects }));
                 }
             }
+        }
+        if let Some(manifest) = untagged {
+            return Ok(describe_backup(manifest, Authenticity::Missing, objects));
         }
         // What was there a moment ago is no orphan to clear away: the next listing tells what is left.
         let gone = is_gone && !is_abandoned;
@@ -505,7 +554,8 @@ impl Repository {
         id: BackupId,
         generation: u32,
         path: &str,
-    ) -> Result<Option<Manifest>, RepositoryError> {
+        keys: &ClusterKeys,
+    ) -> Result<Option<(Manifest, Authenticity)>, RepositoryError> {
         let json = self.store().read(path, MANIFEST_BYTES_MAX).await?;
         let found = match ManifestContent::parse(path, &json)? {
             ManifestContent::Abandoned(_) => return Ok(None),
@@ -517,7 +567,7 @@ impl Repository {
                 format!("{} of {}, generation {}", found.id, found.cluster, found.generation);
             return Err(RepositoryError::Misplaced { path: path.to_owned(), found });
         }
-        Ok(Some(found))
+        Ok(Some((found, Authenticity::of_json(&json, keys))))
     }
 }
 
@@ -545,22 +595,23 @@ pub(crate) fn into_folders(
 
 fn describe_backup(
     manifest: Manifest,
-    generation: u32,
+    authenticity: Authenticity,
     objects: Vec<StoredObject>,
-) -> ListedBackup {
+) -> FolderContent {
     let state = compare_sizes(&manifest, &objects);
     let is_damaged = objects.iter().any(|entry| object_name_of(&entry.path) == DAMAGED);
-    ListedBackup {
+    FolderContent::Backup(Box::new(ListedBackup {
         dated: manifest.started,
+        generation: manifest.generation,
         manifest,
-        generation,
         state,
+        authenticity,
         is_damaged,
         pins: Vec::new(),
         last_check: None,
         timeline: Timeline::default(),
         objects,
-    }
+    }))
 }
 
 fn compare_sizes(manifest: &Manifest, objects: &[StoredObject]) -> State {

@@ -248,6 +248,9 @@ pub struct Manifest {
     pub key_order: Vec<String>,
     /// What was proved before the manifest was written.
     pub verification: Verification,
+    /// One [authentication](crate::authentication) tag for each of the writer's keys, hexadecimal.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub tags: Vec<String>,
 }
 
 /// Where a snapshot came from.

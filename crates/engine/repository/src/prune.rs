@@ -13,6 +13,7 @@
 //! * Objects of generations before the one that counts go, as long as that one is whole.
 //! * The points before [losses](crate::lineage) are pinned before anything is deleted.
 //! * History keeps the backups that it needs, whatever else the policy says.
+//! * Backups that are not [authenticated](crate::authentication) displace no others, and go by the same policy.
 //! * What cannot be read stays, and so does everything while a pin cannot be read.
 
 mod error;
@@ -39,7 +40,7 @@ use futures::{
     stream::{self, StreamExt},
 };
 use jiff::{SignedDuration, Timestamp};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use stores::{StoreError, StoredObject};
 use sweep::{CLOSED_DOOR_KEPT, Sweep, SweepTask, superseded_objects};
 
@@ -76,7 +77,7 @@ impl Default for PruneOptions {
 /// What is going to be done, and why.
 #[derive(Debug)]
 pub struct PrunePlan {
-    /// Every backup, newest first.
+    /// Every backup, newest first, and then those that are set aside.
     pub backups: Vec<PlannedBackup>,
     /// Every folder that is no backup.
     pub orphans: Vec<PlannedOrphan>,
@@ -207,8 +208,60 @@ impl PrunePlan {
         &self.listing
     }
 
-    /// Decides over a listing.
+    /// Keeps what the policy keeps of the authenticated backups, and what it keeps of all.
     async fn of(
+        repository: &Repository,
+        listing: Listing,
+        policy: &Policy,
+        now: Timestamp,
+        options: PruneOptions,
+    ) -> Result<Self, PruneError> {
+        let second_view = listing.to_second_view();
+        let mut plan =
+            Box::pin(Self::decide(repository, listing, policy, now, options.clone())).await?;
+        if let Some(listing) = second_view {
+            plan.keep_also(
+                Box::pin(Self::decide(repository, listing, policy, now, options)).await?,
+            );
+        }
+        Ok(plan)
+    }
+
+    /// Keeps what the other plan keeps, and takes its decisions on the backups that are set aside.
+    fn keep_also(&mut self, other: Self) {
+        let mut decided: BTreeMap<_, _> =
+            other.backups.into_iter().map(|planned| (planned.decision.id, planned)).collect();
+        for own in self.backups.iter_mut().filter(|own| !own.decision.keep) {
+            if let Some(kept) = decided.remove(&own.decision.id).filter(|other| other.decision.keep)
+            {
+                *own = kept;
+            }
+        }
+        for backup in &self.listing.unauthenticated {
+            let mut planned =
+                decided.remove(&backup.id()).expect("the second view has every backup");
+            // Nothing shows that its latest generation may replace the earlier ones.
+            planned.superseded_bytes = 0;
+            if planned.decision.keep {
+                planned.decision.reasons = vec![RetentionReason::Unauthenticated];
+            }
+            self.backups.push(planned);
+        }
+        let old_history: BTreeSet<_> =
+            other.old_history.iter().map(|object| &object.path).collect();
+        self.old_history.retain(|object| old_history.contains(&object.path));
+        self.history_notes.retain(|path| other.history_notes.contains(path));
+        self.old_revisions = (self.old_revisions.iter())
+            .flat_map(|&(timeline, own)| {
+                let others = other.old_revisions.iter().filter(|(number, _)| *number == timeline);
+                let kept = own.subtract(&others.map(|(_, range)| *range).collect::<Vec<_>>());
+                own.subtract(&kept).into_iter().map(move |range| (timeline, range))
+            })
+            .collect();
+    }
+
+    /// Decides over the backups that count in a listing.
+    async fn decide(
         repository: &Repository,
         mut listing: Listing,
         policy: &Policy,
@@ -466,7 +519,7 @@ impl PrunePlan {
                 jobs.push(SweepTask::Orphan(orphan));
             }
         }
-        for (backup, decided) in self.listing.backups.iter().zip(&self.backups) {
+        for (backup, decided) in self.listing.list_all().zip(&self.backups) {
             if !decided.decision.keep && planned.contains(&backup.id()) {
                 jobs.push(SweepTask::Backup(backup));
             } else if decided.superseded_bytes > 0 {
@@ -498,7 +551,7 @@ impl Repository {
         notes::note_pruned(self, &listing, &BTreeSet::from([id])).await;
         let sweep = Sweep::new(self, cluster, now);
         let left = listing.orphans.iter().find(|orphan| orphan.id == id);
-        Ok(match (listing.get(id), left) {
+        Ok(match (listing.list_all().find(|backup| backup.id() == id), left) {
             (Some(backup), _) => sweep.run(SweepTask::Backup(backup)).await,
             (None, Some(left)) if !left.is_only_closed() => {
                 sweep.run(SweepTask::Orphan(left)).await

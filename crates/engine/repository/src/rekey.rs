@@ -21,10 +21,15 @@ use crate::manifest::{
     Encryption, IncludedFiles, MANIFEST_BYTES_MAX, Manifest, ManifestContent, ManifestError,
     ManifestObject, ObjectKind, generation_of, manifest_generation, manifest_name, object_name,
 };
-use crate::name::{BackupId, ClusterName};
+use crate::{
+    Repository, RepositoryError,
+    adoption::BACKUPS_SUFFIX,
+    authentication::Authenticity,
+    name::{BackupId, ClusterName},
+};
 use advice::{Advice, Explain, FailureKind, advise};
 use codec::{
-    Bandwidth, CodecError, Encoding, ExpectedObject, Identities, Recipients, ResealRequest,
+    ClusterKeys, CodecError, Encoding, ExpectedObject, Identities, Recipients, ResealRequest,
 };
 use std::collections::BTreeSet;
 use stores::{Store, StoreError, StoreOperation, StoreRequest};
@@ -40,6 +45,15 @@ pub enum RekeyError {
     /// There is nobody to encrypt it to.
     #[error("no recipients specified")]
     NoRecipients,
+    /// Its latest manifest is not authenticated, although the cluster requires that.
+    #[error("the latest manifest of backup {id} is not authenticated")]
+    Unauthenticated { id: BackupId, path: String },
+    /// The new recipients could not check the tags of the result.
+    #[error("the backups of {cluster} are authenticated, but would not be with the new keys")]
+    NoWriterKey { cluster: ClusterName },
+    /// The repository cannot be read.
+    #[error(transparent)]
+    Repository(#[from] RepositoryError),
     /// No further generation can be numbered.
     #[error("backup {id} has reached the maximum number of rekeys")]
     Generations { id: BackupId },
@@ -59,6 +73,8 @@ impl Explain for RekeyError {
         match self {
             Self::Store(error) => error.kind(),
             Self::Codec(error) => error.kind(),
+            Self::Repository(error) => error.kind(),
+            Self::Unauthenticated { .. } | Self::NoWriterKey { .. } => FailureKind::Refused,
             _ => FailureKind::Failed,
         }
     }
@@ -67,6 +83,14 @@ impl Explain for RekeyError {
         match self {
             Self::NoBackup { .. } => advise!("list the available backups" => ListBackups),
             Self::NoRecipients => advise!("specify the new public keys" => Recipients),
+            Self::Unauthenticated { path, .. } => {
+                advise!("delete {} in the repository, if it is not yours").about(path)
+            }
+            Self::NoWriterKey { .. } => advise!(
+                "add the new private key next to the old one" => Identities,
+                "add its writer key" => WriterKey,
+            ),
+            Self::Repository(error) => error.advice(),
             Self::Generations { .. } => advise!("create a new backup"),
             Self::Manifest(_) => {
                 advise!("use the version of Lifeboat that wrote it, or a newer one")
@@ -88,20 +112,26 @@ pub struct RekeyedBackup {
     pub locked: Vec<String>,
 }
 
-/// Encrypts a backup to `recipients` and to nobody else.
+/// Encrypts a backup to the recipients of `encoding` and to nobody else. The result is tagged only
+/// if the backup is authenticated.
 pub async fn rekey(
-    store: &Store,
+    repository: &Repository,
     cluster: &ClusterName,
     id: BackupId,
     identities: &Identities,
-    recipients: &Recipients,
-    bandwidth: Option<&Bandwidth>,
+    encoding: &Encoding,
 ) -> Result<RekeyedBackup, RekeyError> {
+    let repository = &repository.clone().with_identities(identities);
+    let store = repository.store();
+    let recipients = &encoding.recipients;
     if recipients.is_empty() {
         return Err(RekeyError::NoRecipients);
     }
     let folder = RekeyFolder::list(store, cluster, id).await?;
-    let current = folder.manifest().await?;
+    let (current, is_authenticated) = folder.manifest(repository).await?;
+    if !is_authenticated && repository.requires_tags(cluster).await? {
+        return Err(RekeyError::Unauthenticated { id, path: current.path() });
+    }
     if is_encrypted_to(&current, recipients) {
         let locked = folder.delete_older_than(current.generation).await?;
         return Ok(RekeyedBackup { manifest: current, is_rewritten: false, locked });
@@ -115,7 +145,8 @@ pub async fn rekey(
         );
         return Err(StoreError::Exists { at }.into());
     }
-    let anew = NewGeneration { folder: &folder, generation, identities, recipients, bandwidth };
+    let keys = is_authenticated.then(|| repository.keys_for_rewrite(cluster, encoding));
+    let anew = NewGeneration { folder: &folder, generation, identities, encoding, keys };
     let manifest = anew.write(current).await?;
     let locked = folder.delete_older_than(generation).await?;
     Ok(RekeyedBackup { manifest, is_rewritten: true, locked })
@@ -155,16 +186,26 @@ impl<'a> RekeyFolder<'a> {
         format!("{}{name}", self.prefix)
     }
 
-    /// The manifest that counts.
-    async fn manifest(&self) -> Result<Manifest, RekeyError> {
+    /// The manifest of the highest generation, and whether it is authenticated.
+    async fn manifest(&self, repository: &Repository) -> Result<(Manifest, bool), RekeyError> {
         let none = || RekeyError::NoBackup { cluster: self.cluster.clone(), id: self.id };
         let newest = self.names.iter().filter_map(|name| manifest_generation(name)).max();
         let path = self.path(&manifest_name(newest.ok_or_else(none)?));
         let json = self.store.read(&path, MANIFEST_BYTES_MAX).await?;
-        match ManifestContent::parse(&path, &json)? {
-            ManifestContent::Backup(manifest) => Ok(*manifest),
-            ManifestContent::Abandoned(_) => Err(none()),
-        }
+        let ManifestContent::Backup(manifest) = ManifestContent::parse(&path, &json)? else {
+            return Err(none());
+        };
+        let is_authenticated =
+            match Authenticity::of_json(&json, &repository.cluster_keys(self.cluster)) {
+                Authenticity::Missing => {
+                    let paths = repository.list_notes(self.cluster).await?.adoptions;
+                    let adopted =
+                        repository.read_adopted(self.cluster, &paths, BACKUPS_SUFFIX).await?;
+                    adopted.contains(&manifest.adoption_digest())
+                }
+                authenticity => authenticity == Authenticity::Tagged,
+            };
+        Ok((*manifest, is_authenticated))
     }
 
     /// A number that nothing has, not even what a stopped attempt left.
@@ -197,8 +238,9 @@ struct NewGeneration<'a> {
     folder: &'a RekeyFolder<'a>,
     generation: u32,
     identities: &'a Identities,
-    recipients: &'a Recipients,
-    bandwidth: Option<&'a Bandwidth>,
+    encoding: &'a Encoding,
+    /// `None` if the backup is not authenticated.
+    keys: Option<ClusterKeys>,
 }
 
 impl NewGeneration<'_> {
@@ -214,11 +256,15 @@ impl NewGeneration<'_> {
             }
             _ => None,
         };
-        let encoding = Encoding { recipients: self.recipients.clone(), ..Encoding::default() };
-        let encryption = Encryption::of(&encoding);
+        let encryption = Encryption::of(self.encoding);
         let generation = self.generation;
         let key_order = current.list_used_keys().to_vec();
-        let manifest = Manifest { generation, object, include, encryption, key_order, ..current };
+        let tags = Vec::new();
+        let mut manifest =
+            Manifest { generation, object, include, encryption, key_order, tags, ..current };
+        if let Some(keys) = &self.keys {
+            manifest.tag(keys);
+        }
         let json = serde_json::to_vec_pretty(&manifest).expect("a manifest is plain data");
         let path = self.folder.path(&manifest_name(generation));
         self.folder.store.create(&path, json.into()).await?;
@@ -238,8 +284,8 @@ impl NewGeneration<'_> {
             expected,
             identities: self.identities,
             to: &to,
-            recipients: self.recipients,
-            bandwidth: self.bandwidth,
+            recipients: &self.encoding.recipients,
+            bandwidth: self.encoding.bandwidth.as_ref(),
         };
         let store = self.folder.store;
         let stored = codec::reseal(store, &resealing).await?;

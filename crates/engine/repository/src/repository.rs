@@ -20,6 +20,7 @@ use crate::{
     unmarked::find_unmarked,
 };
 use advice::{Advice, Explain, FailureKind, advise};
+use codec::TagKeys;
 use durable::random_id;
 use futures::{StreamExt, TryStreamExt, future::BoxFuture};
 use jiff::Timestamp;
@@ -39,6 +40,7 @@ pub struct Repository {
     marker: RepositoryMarker,
     state: MarkerState,
     takes_holds: bool,
+    pub(crate) keys: TagKeys,
 }
 
 /// What was found when a repository was opened.
@@ -280,7 +282,7 @@ impl Repository {
             Ok(marker) => {
                 // One backup written to an empty mount point would pass for an unmarked repository.
                 store.require_object(Some(MARKER));
-                return Ok(Self { store, marker, state: MarkerState::Stored, takes_holds: true });
+                return Ok(Self::new(store, marker, MarkerState::Stored));
             }
             Err(RepositoryError::Store(StoreError::NotFound { .. })) => {}
             // The marker is the oldest object, so its lock ends first, and a view may lack the original.
@@ -297,7 +299,11 @@ impl Repository {
         store.require_object(None);
         let id = unmarked.id.or(known.map(str::to_owned)).unwrap_or_else(|| random_id(32));
         let marker = RepositoryMarker { format: FORMAT, id, created: now };
-        Ok(Self { store, marker, state: MarkerState::Missing, takes_holds: true })
+        Ok(Self::new(store, marker, MarkerState::Missing))
+    }
+
+    fn new(store: Store, marker: RepositoryMarker, state: MarkerState) -> Self {
+        Self { store, marker, state, takes_holds: true, keys: TagKeys::default() }
     }
 
     /// Opens a repository, and makes one if there is none. Of two who make it at once both open the same.

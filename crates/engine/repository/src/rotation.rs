@@ -72,7 +72,8 @@ impl Manifest {
 impl Listing {
     /// Finds another host's latest backup, of any age, whose recipients have replaced `own`.
     pub fn find_newer_keys(&self, host: &str, own: &[String]) -> Option<&Manifest> {
-        let mut manifests: Vec<_> = self.backups.iter().map(|backup| &backup.manifest).collect();
+        // This host cannot authenticate the backups of a newer key.
+        let mut manifests: Vec<_> = self.list_all().map(|backup| &backup.manifest).collect();
         manifests.sort_by_key(|manifest| Reverse(manifest.finished));
         let mut hosts = BTreeSet::from([Some(host.to_owned())]);
         manifests.into_iter().find(|manifest| {

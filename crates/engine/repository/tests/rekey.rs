@@ -4,7 +4,7 @@ use codec::{
     CodecError, ContentDigest, Encoding, ExpectedObject, Identities, ObjectEnds, Recipients,
 };
 use repository::{
-    BackupId, ClusterName,
+    BackupId, ClusterName, Repository,
     manifest::{Compression, Encryption, Manifest, ObjectKind, object_name},
     rekey::{RekeyError, rekey},
 };
@@ -159,7 +159,9 @@ async fn listed(store: &Store) -> Vec<String> {
 async fn rekeyed(store: &Store, from: usize, to: usize) -> Result<bool, RekeyError> {
     let (cluster, id) = names();
     let recipients = identities(to).recipients();
-    let rekeyed = rekey(store, &cluster, id, &identities(from), &recipients, None).await?;
+    let encoding = Encoding { recipients, ..Encoding::default() };
+    let repository = Repository::open(store.clone()).await?;
+    let rekeyed = rekey(&repository, &cluster, id, &identities(from), &encoding).await?;
     assert!(rekeyed.locked.is_empty());
     Ok(rekeyed.is_rewritten)
 }
@@ -201,9 +203,10 @@ async fn what_is_no_backup_is_not_rekeyed() {
     let error = rekeyed(&folder.store, 0, 1).await.unwrap_err();
     assert!(matches!(error, RekeyError::NoBackup { .. }), "{error}");
     let (cluster, id) = names();
-    let nobody = Recipients::none();
+    let repository = Repository::open_or_create(folder.store.clone(), jiff::Timestamp::now());
+    let nobody = Encoding { recipients: Recipients::none(), ..Encoding::default() };
     let error =
-        rekey(&folder.store, &cluster, id, &identities(0), &nobody, None).await.unwrap_err();
+        rekey(&repository.await.unwrap(), &cluster, id, &identities(0), &nobody).await.unwrap_err();
     assert!(matches!(error, RekeyError::NoRecipients), "{error}");
 }
 

@@ -46,7 +46,7 @@ impl Drill {
         };
         let (repository, cluster) = (self.repository.clone(), self.cluster.clone());
         let resolving =
-            RepositoryPoint::choose(repository, cluster, &at, || (self.identities)(), &options);
+            RepositoryPoint::choose(repository, cluster, &at, (self.identities)(), &options);
         let point = resolving.await.map_err(|error| match DrillError::from(error) {
             error if at.names_key() => error.redact("cannot find the requested change of a key"),
             error => error,
@@ -136,8 +136,9 @@ impl Drill {
             elsewhere: source::Elsewhere::default(),
         };
         let (repository, cluster) = (self.repository.clone(), self.cluster.clone());
-        let (at, identities) = (RestorePoint::Latest, || (self.identities)());
-        let point = RepositoryPoint::choose(repository, cluster, &at, identities, &options);
+        let at = RestorePoint::Latest;
+        let point =
+            RepositoryPoint::choose(repository, cluster, &at, (self.identities)(), &options);
         let point = point.await.ok()?;
         let scanned = point.access.scan_point(&point.chosen, 0).await;
         scanned.map_or(point.etcd_version, |(_, version)| version)

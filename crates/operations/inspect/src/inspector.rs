@@ -93,7 +93,7 @@ impl Inspector {
         let loaded = match source {
             Source::Repository(repository, cluster) => {
                 let point =
-                    RepositoryPoint::choose(repository, cluster, at, identities, options).await?;
+                    RepositoryPoint::choose(repository, cluster, at, identities(), options).await?;
                 let (keys, point) =
                     self.cache.open_point(point, purpose, |bytes| (self.watch)(bytes)).await?;
                 return Ok((keys, Some(point)));

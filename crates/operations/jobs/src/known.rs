@@ -78,6 +78,21 @@ impl KnownRepositories {
         before.is_some()
     }
 
+    /// Whether this process's user has stored a tagged backup of the cluster at this URL.
+    pub fn has_tags(&self, cluster: &str, url: &str) -> bool {
+        self.ids().contains_key(&tags_key(cluster, url))
+    }
+
+    /// Remembers that, so that a repository which is emptied and refilled is not adopted.
+    pub fn remember_tags(&self, cluster: &str, url: &str) {
+        let key = tags_key(cluster, url);
+        if self.ids().insert(key.clone(), String::new()).is_none()
+            && let Err(error) = self.save(key, "")
+        {
+            tracing::warn!(cluster, %error, "cannot remember that the backups are authenticated");
+        }
+    }
+
     fn save(&self, key: String, id: &str) -> io::Result<()> {
         let Some(folder) = &self.folder else {
             return Err(io::Error::other("no home directory"));
@@ -97,6 +112,11 @@ impl KnownRepositories {
 
 fn key(name: &str, url: &str) -> String {
     format!("{name} {url}")
+}
+
+/// It does not end with the URL, so that it is no repository's key.
+fn tags_key(cluster: &str, url: &str) -> String {
+    format!("{url} has tagged backups of {cluster}")
 }
 
 fn read(file: &Path) -> io::Result<BTreeMap<String, String>> {

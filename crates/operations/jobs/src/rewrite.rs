@@ -1,7 +1,7 @@
 //! Selects the backups to copy or re-encrypt, and re-encrypts a cluster.
 
-use advice::KnownLoss;
-use codec::{Encoding, Identities};
+use advice::{Explain, KnownLoss};
+use codec::{Encoding, Identities, TagPolicy};
 use jiff::Timestamp;
 use repository::{
     BackupId, ClusterName, Repository,
@@ -34,7 +34,17 @@ pub fn select_backups(
 /// Reports the newer backups that [`select_backups`] has skipped.
 pub fn list_skipped(listing: &Listing, targets: &[Target]) -> Vec<KnownLoss> {
     let find = |target| {
-        listing.find_skipped(target, &listing.find_to_protect(target, Timestamp::now()).ok()?)
+        let found = listing.find_to_protect(target, Timestamp::now()).ok()?;
+        listing.find_skipped(target, &found).or_else(|| {
+            let taken = &found.backup.manifest;
+            let newer = listing.find_newer_unauthenticated(
+                target,
+                taken,
+                taken.etcd.revision,
+                taken.started,
+            )?;
+            Some(KnownLoss::new(format!("skipped newer data: {newer}"), newer.advice()))
+        })
     };
     targets.iter().filter_map(find).collect()
 }
@@ -54,6 +64,17 @@ pub fn add_other_lines(listing: &Listing, ids: &mut Vec<BackupId>) {
     }
 }
 
+/// Fails if the backups have tags, and none of the new recipients could check those of the result.
+pub fn require_new_writer_key(listing: &Listing, encoding: &Encoding) -> Result<(), RekeyError> {
+    let checkable = encoding.tag_keys.list_recipients(listing.cluster.as_str());
+    let is_ignored = encoding.tag_keys.identities().tag_policy() == TagPolicy::Ignore;
+    let has_key = encoding.recipients.keys().iter().any(|key| checkable.contains(key));
+    if listing.has_any_tag() && !has_key && !is_ignored {
+        return Err(RekeyError::NoWriterKey { cluster: listing.cluster.clone() });
+    }
+    Ok(())
+}
+
 /// Re-encrypts backups, and stops at the first failure. History is written for the new keys first
 /// and its old segments are deleted last, so the keys of a backup always decrypt its history too.
 pub async fn rekey_cluster<E: From<RekeyError> + From<RewriteError>>(
@@ -69,10 +90,9 @@ pub async fn rekey_cluster<E: From<RekeyError> + From<RewriteError>>(
     if with_history {
         history = Some(HistoryRekey::begin(repository, cluster, identities, encoding).await?);
     }
-    let (store, bandwidth) = (repository.store(), encoding.bandwidth.as_ref());
+
     for &id in ids {
-        let rekeying = rekey(store, cluster, id, identities, &encoding.recipients, bandwidth);
-        on_backup(id, rekeying.await?)?;
+        on_backup(id, rekey(repository, cluster, id, identities, encoding).await?)?;
     }
     repository.refresh_index(cluster, Timestamp::now()).await;
     let Some(history) = history else { return Ok(None) };

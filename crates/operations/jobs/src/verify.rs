@@ -218,12 +218,12 @@ impl VerifyPlan<'_> {
         record: &mut CheckRecord,
     ) -> Result<(), HistoryError> {
         let request = self.request;
-        let access = HistoryAccess {
-            repository: request.repository.clone(),
-            cluster: request.cluster.clone(),
-            identities: identities.clone(),
-            spool_dir: request.spool_dir.to_owned(),
-        };
+        let access = HistoryAccess::new(
+            request.repository.clone(),
+            request.cluster.clone(),
+            identities.clone(),
+            request.spool_dir.to_owned(),
+        );
         if request.quick {
             return access.verify_names().await.map(|found| report.add_history(found));
         }

@@ -105,6 +105,9 @@ pub struct ChosenBackup {
     pub cluster: Option<String>,
     /// The name of the backup in the repository.
     pub name: Option<String>,
+    /// Whether it was authenticated, so that a host which fetches it must check that too.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_authenticated: bool,
     /// The newest revision in the backup and the history on top of it, if that is known before it is read.
     pub revision: Option<Revision>,
     /// Member ids of the cluster that the backup was made of, as far as the backup lists them.
@@ -480,6 +483,7 @@ hosts:
             made: "2026-11-22T16:00:00Z".parse().unwrap(),
             token: "lifeboat-20261122t160000-12ab".to_owned(),
             backup: ChosenBackup {
+                is_authenticated: false,
                 member_lists: None,
                 baseline: None,
                 evidence: None,

@@ -71,6 +71,7 @@ impl ChosenBackup {
             from: point.access.repository.store().url().to_owned(),
             cluster: Some(manifest.cluster.to_string()),
             name: Some(manifest.id.to_string()),
+            is_authenticated: chosen.backup.authenticity.is_authenticated() == Some(true),
             revision: Some(chosen.revision()),
             members: members
                 .filter_map(|member| MemberId::parse_key(member.id.as_bytes()).ok())

@@ -4,12 +4,12 @@
 
 use crate::{ClusterSettings, HashMismatch, RepositorySettings, Settings};
 use backup::HashKvPolicy;
-use codec::{BandwidthError, Encoding, Identities, Recipients, SealError, SecretString};
+use codec::{BandwidthError, Encoding, Identities, Recipients, SealError, SecretString, TagKeys};
 use etcd_live::{
     ConnectOptions, Connector, Credentials, Endpoint, EndpointError, Identity, LiveError,
     TlsOptions,
 };
-use repository::retention::Policy;
+use repository::{Repository, RepositoryError, retention::Policy};
 use std::{
     collections::BTreeMap,
     io,
@@ -72,10 +72,13 @@ impl RepositoryAccess {
         let identities = read_identities(settings)?;
         let mut access = Self::open_without_identities(settings, while_waiting)?;
         access.encoding.recipients = settings.read_recipients()?;
+        access.encoding.tag_keys = TagKeys::of(&identities);
+        access.encoding.tag_keys.extend(&read_writer_keys(&settings.writer_keys)?);
+        access.encoding.tag_keys.check_recipients(&access.encoding.recipients)?;
         Ok(Self { identities, ..access })
     }
 
-    /// Like [`Self::open`], but reads no private key.
+    /// Like [`Self::open`], but reads no private key or writer key.
     pub fn open_without_identities(
         settings: &RepositorySettings,
         while_waiting: WhileWaiting,
@@ -90,11 +93,21 @@ impl RepositoryAccess {
         };
         Ok(Self {
             store: Store::open(&settings.url, &options)?,
-            encoding: Encoding { level: settings.compression_level, recipients, bandwidth },
+            encoding: Encoding {
+                level: settings.compression_level,
+                recipients,
+                bandwidth,
+                ..Encoding::default()
+            },
             may_expose: settings.unencrypted,
             identities: Identities::none(),
             retention: settings.retention.clone(),
         })
+    }
+
+    /// Opens the repository, with the keys that authenticate its data.
+    pub async fn open_repository(&self) -> Result<Repository, RepositoryError> {
+        Ok(Repository::open(self.store.clone()).await?.with_keys(&self.encoding.tag_keys))
     }
 
     /// The repository as a backup's target, under the name that messages use.
@@ -113,6 +126,13 @@ impl RepositorySettings {
     /// The keys that new backups are encrypted to. Reads the identities if there are no recipients.
     pub fn read_recipients(&self) -> Result<Recipients, SealError> {
         self.parse_recipients()?.or_identities(self.unencrypted, || read_identities(self))
+    }
+
+    /// The keys that this user can read, for a command that only reports. It works without them.
+    pub fn read_available_tag_keys(&self) -> TagKeys {
+        let mut keys = TagKeys::of(&read_identities(self).unwrap_or_default());
+        keys.extend(&read_writer_keys(&self.writer_keys).unwrap_or_default());
+        keys
     }
 
     fn parse_recipients(&self) -> Result<Recipients, SealError> {
@@ -150,6 +170,15 @@ pub fn read_identities(settings: &RepositorySettings) -> Result<Identities, Seal
         identities.add_file(file, |_| read_passphrase(settings))?;
     }
     Ok(identities)
+}
+
+/// Reads files of writer keys.
+pub fn read_writer_keys(files: &[PathBuf]) -> Result<TagKeys, SealError> {
+    let mut keys = TagKeys::default();
+    for file in files {
+        keys.extend(&TagKeys::read_file(file)?);
+    }
+    Ok(keys)
 }
 
 fn read_passphrase(settings: &RepositorySettings) -> io::Result<SecretString> {

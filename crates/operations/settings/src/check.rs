@@ -178,10 +178,15 @@ impl Problems {
                 }
             }
         }
-        for RepositorySettings { name, identities, passphrase_file, .. } in &settings.repositories {
+        for RepositorySettings { name, identities, writer_keys, passphrase_file, .. } in
+            &settings.repositories
+        {
             let at = format!("repositories.{name}");
             for file in identities {
                 self.check_readable(&format!("{at}.identities"), Some(file));
+            }
+            for file in writer_keys {
+                self.check_readable(&format!("{at}.writer-keys"), Some(file));
             }
             self.check_secret(&format!("{at}.passphrase-file"), passphrase_file.as_ref());
         }

@@ -21,6 +21,7 @@ pub fn in_settings(advice: &Advice) -> String {
             Means::KeysKeptElsewhere => "`keys-kept-elsewhere: true` on the cluster",
             Means::IncludeUnencrypted => "`include-unencrypted: true` on the cluster",
             Means::Identities => "the repository's `identities`",
+            Means::WriterKey => "the repository's `writer-keys`",
             Means::Passphrase => "the repository's `passphrase-file`",
             Means::MakeRepository => "`lifeboat backup --repo URL`",
             Means::ReplaceRepository => "`lifeboat backup --repo URL --accept-loss`",
@@ -47,6 +48,7 @@ pub fn in_settings(advice: &Advice) -> String {
             | Means::FromMember
             | Means::EncryptionConfig
             | Means::AcceptLoss
+            | Means::AllowUnauthenticated
             | Means::EvenThoughHealthy => return None,
         })
     })

@@ -30,7 +30,8 @@ mod summary;
 
 pub use access::{
     AccessError, RepositoryAccess, backup_options, cleanup_policies, connect_options,
-    connect_to_cluster, read_identities, read_recipients_variable, split_store_url, spool_folder,
+    connect_to_cluster, read_identities, read_recipients_variable, read_writer_keys,
+    split_store_url, spool_folder,
 };
 pub use capture::HISTORY_LAG_ALLOWED;
 pub use check::{Problem, RequiredFiles};
@@ -396,6 +397,10 @@ pub struct RepositorySettings {
     /// their stored checksums. Taking backups needs none if `recipients` is set.
     #[serde(default, deserialize_with = "emptied::or_default")]
     pub identities: Vec<PathBuf>,
+    /// Files with writer keys, which authenticate backups on a host without `identities`, and cannot
+    /// decrypt them. `lifeboat init --print-writer-key` creates one.
+    #[serde(default, deserialize_with = "emptied::or_default")]
+    pub writer_keys: Vec<PathBuf>,
     /// File with the passphrase for `identities`.
     #[serde(default)]
     pub passphrase_file: Option<PathBuf>,

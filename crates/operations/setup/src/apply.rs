@@ -1,7 +1,8 @@
 //! Makes the changes of a plan, and undoes them if the service does not work.
 
 use crate::{
-    Change, FileContent, KEY_FILE, SHEET_FILE, SetupError, SetupPlan,
+    Change, FileContent, KEY_FILE, SHEET_FILE, SetupError, SetupPlan, WRITER_KEY_FILE,
+    authentication::{mark_key_file, may_require_tags},
     service::{self, STATE_DIR, UNIT, USER, run, systemctl},
 };
 use futures::future::LocalBoxFuture;
@@ -71,6 +72,24 @@ impl SetupPlan {
         }
         // Ctrl-C also ends a `systemctl` that is running.
         applied.map_err(|error| if is_interrupted() { SetupError::Interrupted } else { error })
+    }
+
+    /// Makes the key files and the sheet reject untagged data, once earlier data is adopted. Returns
+    /// true if that has changed a private key of which the user already has copies.
+    pub async fn require_authentication(&mut self) -> Result<bool, SetupError> {
+        if !may_require_tags(&self.repositories, &self.cluster).await? {
+            return Ok(false);
+        }
+        self.sheet = crate::sheet::require_authentication(&self.sheet);
+        let had_sheet = Path::new(SHEET_FILE).exists();
+        let mut has_changed_key = false;
+        for file in [KEY_FILE, WRITER_KEY_FILE] {
+            if let Some(text) = mark_key_file(Path::new(file)) {
+                write(Path::new(file), text.as_bytes(), 0o600, &mut Vec::new())?;
+                has_changed_key |= file == KEY_FILE && had_sheet;
+            }
+        }
+        Ok(has_changed_key)
     }
 
     /// Writes the recovery sheet, unless its file is up to date. Returns true if it replaced another.

@@ -1,6 +1,8 @@
 //! Writes the config file of a new setup.
 
-use crate::{KEY_FILE, PASSWORD_FILE, host::LocalEtcd, key::KeyChoice, policy::BackupPolicy};
+use crate::{
+    KEY_FILE, PASSWORD_FILE, WRITER_KEY_FILE, host::LocalEtcd, key::KeyChoice, policy::BackupPolicy,
+};
 use etcd_live::ConnectOptions;
 use repository::{ClusterName, retention::Policy};
 use std::{collections::BTreeMap, fmt::Write, path::Path};
@@ -89,6 +91,10 @@ impl NewConfig<'_> {
         }
         lines.push("    include:".to_owned());
         lines.push(format!("      - {}", crate::CONFIG_FILE));
+        if self.key.has_writer_key {
+            // A recovered host needs it, and whoever can decrypt the backup can derive it anyway.
+            lines.push(format!("      - {WRITER_KEY_FILE}"));
+        }
         lines.extend(self.etcd.include.iter().map(|file| format!("      - {}", path(file))));
         lines
     }
@@ -107,6 +113,9 @@ impl NewConfig<'_> {
         lines.push(format!("    recipients: [{}]", self.key.recipients.join(", ")));
         if !self.key.identities.is_empty() {
             lines.push(format!("    identities: [{KEY_FILE}]"));
+        }
+        if self.key.has_writer_key {
+            lines.push(format!("    writer-keys: [{WRITER_KEY_FILE}]"));
         }
         lines.push(format!("    retention: {}", format_retention(&self.policy.retention)));
         lines
@@ -181,7 +190,8 @@ mod tests {
             prune: false,
         };
         let identities = codec::Identities::generate().0;
-        let key = KeyChoice { recipients: Vec::new(), identities, change: None };
+        let key =
+            KeyChoice { has_writer_key: false, recipients: Vec::new(), identities, change: None };
         for (name, odd) in [("null", "/a b/#c: \"d\" \\ é"), ("0123", "/x, [y]"), ("prod", "/z:")]
         {
             let user = odd.to_owned();

@@ -34,6 +34,12 @@ pub enum SetupError {
     KeyMissing,
     #[error("{} already contains another key", crate::KEY_FILE)]
     KeyDiffers,
+    #[error("the backups of {0} are authenticated, so a restore would skip those of this host")]
+    WriterKeyMissing(ClusterName),
+    #[error("the writer key is not that of cluster {0} and its recipients")]
+    WriterKeyDiffers(ClusterName),
+    #[error("{} does not use a writer key", crate::CONFIG_FILE)]
+    WriterKeyNotConfigured,
     #[error("{} has a passphrase, so the service could not read it", name_of(.0))]
     KeyHasPassphrase(PathBuf),
     #[error("the repository already has backups of another etcd cluster named {0}")]
@@ -108,6 +114,8 @@ impl Explain for SetupError {
             | Self::ImportDirectory(_)
             | Self::NothingToImport { .. }
             | Self::KeyMissing
+            | Self::WriterKeyDiffers(_)
+            | Self::WriterKeyNotConfigured
             | Self::CredentialsMissing(_)
             | Self::KeyHasPassphrase(_)
             | Self::UnusablePath(_)
@@ -117,6 +125,7 @@ impl Explain for SetupError {
             Self::NoEtcd { .. } | Self::OtherDatastore { .. } => FailureKind::ClusterUnreachable,
             Self::ConfigDiffers { .. }
             | Self::KeyDiffers
+            | Self::WriterKeyMissing(_)
             | Self::NameTaken(_)
             | Self::ConcurrentSetup(_)
             | Self::BehindBackups { .. }
@@ -176,6 +185,14 @@ impl Explain for SetupError {
             Self::Import { source, .. } => source.advice(),
             Self::ImportTarget { source, .. } => source.advice(),
             Self::KeyMissing => advise!("add `--identity FILE` with your copy of the key"),
+            Self::WriterKeyMissing(cluster) | Self::WriterKeyDiffers(cluster) => advise!(
+                "add `--writer-key FILE` with the output of `lifeboat init --print-writer-key --cluster {}`, run where the private key is"
+            )
+            .about(cluster.as_str()),
+            Self::WriterKeyNotConfigured => advise!(
+                "add `writer-keys: [{}]` to the repository and that path to `include`, then run the command again"
+            )
+            .about(crate::WRITER_KEY_FILE),
             Self::KeyDiffers => {
                 advise!("move that file to a safe place, because existing backups may need it")
             }

@@ -1,6 +1,7 @@
 //! Decides how this cluster relates to the backups that the repository already has.
 
 use crate::{SetupError, SetupWarning, cluster::LiveCluster};
+use codec::TagKeys;
 use futures::{StreamExt, TryStreamExt, stream};
 use repository::{
     ClusterName, Manifest, Repository, RepositoryError,
@@ -18,6 +19,7 @@ const PARALLEL_LISTINGS: usize = 16;
 pub(crate) struct ClusterPlace {
     pub(crate) name: ClusterName,
     pub(crate) store: Store,
+    keys: TagKeys,
     /// `None` if the repository does not exist yet.
     pub(crate) listing: Option<Listing>,
 }
@@ -27,6 +29,7 @@ impl ClusterPlace {
     /// imported snapshots, else the `default`.
     pub(crate) async fn find(
         store: Store,
+        keys: TagKeys,
         given: Option<&ClusterName>,
         default: ClusterName,
         live: &LiveCluster,
@@ -34,13 +37,14 @@ impl ClusterPlace {
         let name = given.cloned().unwrap_or(default);
         let repository = match Repository::open(store.clone()).await {
             Err(RepositoryError::NotARepository { .. }) => {
-                return Ok(Self { name, store, listing: None });
+                return Ok(Self { name, store, keys, listing: None });
             }
-            opened => opened?,
+            opened => opened?.with_keys(&keys),
         };
         let place_of = |listing: Listing| Self {
             name: listing.cluster.clone(),
             store: store.clone(),
+            keys: keys.clone(),
             listing: Some(listing),
         };
         let named = place_of(repository.backups_by_index(&name).await?);
@@ -73,8 +77,13 @@ impl ClusterPlace {
         settings::local_directory(self.store.url()).is_some()
     }
 
+    /// If none is authenticated, the key may be the wrong one, which the others then show.
     fn backups(&self) -> &[ListedBackup] {
-        self.listing.as_ref().map_or(&[], |listing| &listing.backups)
+        match &self.listing {
+            Some(listing) if listing.backups.is_empty() => &listing.unauthenticated,
+            Some(listing) => &listing.backups,
+            None => &[],
+        }
     }
 
     fn latest(&self) -> Option<&Manifest> {
@@ -122,7 +131,7 @@ impl ClusterPlace {
     /// latest backup, when a host with the same policy last pruned.
     pub(crate) async fn would_delete(&self, policy: &Policy) -> Result<bool, SetupError> {
         let Some(latest) = self.latest() else { return Ok(false) };
-        let repository = &Repository::open(self.store.clone()).await?;
+        let repository = &Repository::open(self.store.clone()).await?.with_keys(&self.keys);
         let options = PruneOptions::default();
         let plan = PrunePlan::new(repository, &self.name, policy, latest.finished, options)
             .await
@@ -135,7 +144,8 @@ impl ClusterPlace {
     /// its own.
     pub(crate) async fn check_new_backups(&self, own: &[String]) -> Result<(), SetupError> {
         let listing = Repository::open(self.store.clone()).await?.backups(&self.name).await?;
-        let is_new = |new: &&ListedBackup| self.backups().iter().all(|old| old.id() != new.id());
+        let earlier = self.listing.iter().flat_map(Listing::list_all);
+        let is_new = |new: &&ListedBackup| earlier.clone().all(|old| old.id() != new.id());
         let added = listing.backups.iter().filter(is_new);
         let keys: Vec<_> = added.filter_map(|backup| backup.manifest.encryption.as_ref()).collect();
         let opens_all = |key: &String| keys.iter().all(|used| used.recipients.contains(key));

@@ -11,6 +11,8 @@ pub(crate) struct KeyChoice {
     pub(crate) recipients: Vec<String>,
     /// Empty if the host keeps no private key.
     pub(crate) identities: Identities,
+    /// Whether it keeps a writer key instead.
+    pub(crate) has_writer_key: bool,
     /// Writes the private key, unless it is already in place.
     pub(crate) change: Option<Change>,
 }
@@ -19,6 +21,9 @@ impl KeyChoice {
     /// Uses the keys of the request, else the key of an earlier attempt, else a new key.
     pub(crate) fn for_new_config(request: &SetupRequest) -> Result<Self, SetupError> {
         let mut recipients = request.recipients.clone();
+        if let Some(keys) = &request.writer_keys {
+            keys.list_named_recipients().try_for_each(|key| recipients.add(key))?;
+        }
         let (own, change) = match &request.identity {
             Some(file) => install(file)?,
             None if !recipients.is_empty() => (Identities::none(), None),
@@ -29,7 +34,8 @@ impl KeyChoice {
             }
         };
         own.recipients().keys().iter().try_for_each(|key| recipients.add(key))?;
-        Ok(Self { recipients: recipients.keys(), identities: own, change })
+        let has_writer_key = request.writer_keys.is_some();
+        Ok(Self { recipients: recipients.keys(), identities: own, has_writer_key, change })
     }
 }
 

@@ -15,6 +15,7 @@
 //! setup that fails is undone, except for a new key, which stored backups may already need.
 
 mod apply;
+mod authentication;
 mod change;
 mod check;
 mod cluster;
@@ -54,5 +55,7 @@ pub const KEY_FILE: &str = "/etc/lifeboat/key.txt";
 
 /// The recovery sheet, which cannot be generated while etcd is down.
 pub const SHEET_FILE: &str = "/etc/lifeboat/recovery-sheet.txt";
+
+const WRITER_KEY_FILE: &str = "/etc/lifeboat/writer-key.txt";
 
 const PASSWORD_FILE: &str = "/etc/lifeboat/etcd-password";

@@ -2,6 +2,8 @@
 
 use crate::{
     CONFIG_FILE, Change, FileContent, KEY_FILE, PASSWORD_FILE, SetupError, SetupWarning,
+    WRITER_KEY_FILE,
+    authentication::install_writer_key,
     cluster::LiveCluster,
     config::{DEFAULT_PORT, NewConfig},
     credentials::StoreCredentials,
@@ -14,9 +16,9 @@ use crate::{
     policy::{self, BackupPolicy, PolicyRequest},
     service, sheet,
 };
-use codec::Recipients;
+use codec::{Recipients, TagKeys};
 use etcd_live::{ConnectOptions, Connector, Endpoint};
-use repository::ClusterName;
+use repository::{ClusterName, listing::Listing};
 use settings::{ClusterSettings, ENVIRONMENT_FILE, RepositorySettings, Settings};
 use std::{
     io,
@@ -37,6 +39,8 @@ pub struct SetupRequest {
     pub recipients: Recipients,
     /// A private key to install, and to encrypt to.
     pub identity: Option<PathBuf>,
+    /// Writer keys to install, whose public keys are encrypted to.
+    pub writer_keys: Option<TagKeys>,
     /// Endpoints to use instead of the detected ones.
     pub endpoints: Vec<Endpoint>,
     /// Certificates to use instead of the detected ones, and the etcd user.
@@ -72,6 +76,8 @@ pub struct SetupPlan {
     pub(crate) place: Option<ClusterPlace>,
     /// The public keys that this host encrypts to.
     pub(crate) recipients: Vec<String>,
+    /// The repositories of the cluster.
+    pub(crate) repositories: Vec<RepositorySettings>,
 }
 
 /// The config file, new or existing, with the cluster that it describes.
@@ -126,6 +132,7 @@ impl SetupPlan {
         Ok(Self {
             found: draft.describe_etcd(),
             recipients: draft.repositories().flat_map(|it| it.recipients.clone()).collect(),
+            repositories: draft.repositories().cloned().collect(),
             sheet: sheet::render(settings, cluster, &etcd.manager, &environment),
             cluster: draft.cluster.name,
             config: draft.config,
@@ -154,7 +161,13 @@ impl Draft {
         let found = LocalEtcd::find(&request.endpoints).await?;
         let (etcd, connection, live) = connect(request, found).await?;
         let default = etcd.default_name().parse().expect("the default names are valid");
-        let place = ClusterPlace::find(store, request.cluster.as_ref(), default, &live).await?;
+        let of_key =
+            request.writer_keys.as_ref().and_then(|keys| keys.find_only_cluster()?.parse().ok());
+        let default = of_key.unwrap_or(default);
+        let mut keys = request.writer_keys.clone().unwrap_or_default();
+        keys.extend(&TagKeys::of(&key.identities));
+        let place =
+            ClusterPlace::find(store, keys, request.cluster.as_ref(), default, &live).await?;
         // Queried again, so that a backup that another host has just taken is not ahead of it.
         let endpoints = parse_endpoints(&live.endpoints);
         let latest = LiveCluster::query(&Connector::new(connection.clone())?, &endpoints).await?;
@@ -174,6 +187,14 @@ impl Draft {
         }
         .to_yaml();
         let mut changes = Vec::from_iter(key.change);
+        if let Some(keys) = &request.writer_keys {
+            changes.extend(install_writer_key(keys, &place.name, &key.recipients)?);
+        } else if key.identities.is_empty() {
+            if place.listing.as_ref().is_some_and(Listing::has_any_tag) {
+                return Err(SetupError::WriterKeyMissing(place.name));
+            }
+            warnings.push(SetupWarning::NotAuthenticated);
+        }
         changes.extend(plan_password(request));
         changes.push(Change::Write(FileContent::public(CONFIG_FILE, &config)));
         let settings = Settings::parse(&config)?;
@@ -186,6 +207,12 @@ impl Draft {
         let cluster = select_cluster(&settings, request.cluster.as_ref())?.clone();
         let repository = select_repository(&settings, &cluster, request.repository.as_deref())?;
         let mut changes = Vec::from_iter(key::for_existing_config(request, repository)?);
+        if let Some(keys) = &request.writer_keys {
+            if !repository.writer_keys.iter().any(|file| file == Path::new(WRITER_KEY_FILE)) {
+                return Err(SetupError::WriterKeyNotConfigured);
+            }
+            changes.extend(install_writer_key(keys, &cluster.name, &repository.recipients)?);
+        }
         let policy = BackupPolicy::configured(&settings, &cluster);
         if request.policy.apply_to(&policy)? != policy {
             let difference = format!("has another schedule or retention: {policy}");

@@ -29,6 +29,14 @@ const PROCEDURE_USAGE: &str = "\
 #      sh recovery-sheet.txt
 # --at 'time:2 hours ago' selects an earlier time.";
 
+/// Returns the sheet with a variable that rejects untagged data, even with a copy of the key that
+/// does not. Earlier releases ignore it.
+pub(crate) fn require_authentication(sheet: &str) -> String {
+    let command = "\nlifeboat recover run ";
+    let variable = "\nexport LIFEBOAT_REQUIRE_AUTHENTICATION=1 # rejects a stranger's backups";
+    sheet.replacen(command, &format!("{variable}{command}"), 1)
+}
+
 /// `environment` has the variables of the service.
 pub(crate) fn render(
     settings: &Settings,

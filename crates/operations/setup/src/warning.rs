@@ -21,6 +21,8 @@ pub enum SetupWarning {
     UnencryptedBackups,
     /// The key was created here, and no other copy is known.
     KeyOnHost,
+    /// The host has neither the private key nor the writer key.
+    NotAuthenticated,
     /// The store's credentials expire.
     TemporaryCredentials,
     /// The latest backup under this name has another cluster ID.
@@ -81,6 +83,7 @@ impl SetupWarning {
             | Self::NoEncryption
             | Self::NoHistory
             | Self::KeyOnHost
+            | Self::NotAuthenticated
             | Self::OtherClusterId(_)
             | Self::RetentionDeletes
             | Self::ImportsExpire { .. }
@@ -127,6 +130,10 @@ impl fmt::Display for SetupWarning {
                     "the existing backups are not encrypted; `lifeboat rekey --all` encrypts them"
                 )
             }
+            Self::NotAuthenticated => write!(
+                f,
+                "the backups are not authenticated, so whoever can write to the repository can forge one; `--writer-key` prevents that (docs/backup/authentication.md)"
+            ),
             Self::KeyOnHost => write!(
                 f,
                 "copy {KEY_FILE} and {SHEET_FILE} off this host: the key is on etcd's own disk, and no backup can be restored without it"

@@ -119,7 +119,7 @@ pub enum LineChoice {
 
 impl Source {
     /// Resolves a point. A repository's backup is not fetched yet; the other sources have no index,
-    /// so they are read now. `load_identities` is called only if data may need decrypting.
+    /// so they are read now. `load_identities` is not called for a data directory.
     pub async fn resolve(
         self,
         at: &RestorePoint,
@@ -131,7 +131,7 @@ impl Source {
         let loaded = match self {
             Self::Repository(repository, cluster) => {
                 let choosing =
-                    RepositoryPoint::choose(repository, cluster, at, load_identities, options);
+                    RepositoryPoint::choose(repository, cluster, at, load_identities(), options);
                 return Ok(ResolvedPoint::Repository(Box::new(choosing.await?)));
             }
             Self::External { location, rule, watcher } => {

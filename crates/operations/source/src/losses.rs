@@ -4,7 +4,7 @@
 //! backup, a mark or a revision gets exactly that, and what happened before it is only a note.
 
 use crate::Notice;
-use advice::{Advice, KnownLoss, advise};
+use advice::{Advice, Explain, KnownLoss, advise};
 use data_dir::HistoryPoint;
 use history::{ChosenPoint, KeyLoss, RestorePoint};
 use repository::{lineage::is_mass_deletion, listing::FallenRevision, manifest::SourceDoubt};
@@ -35,6 +35,9 @@ pub(crate) fn judge_choice(at: &RestorePoint, chosen: &ChosenPoint) -> Vec<Notic
         // History, or an intact backup of the same revision, may have all of its writes.
         let is_covered = chosen.skipped_revision.is_none_or(|it| it <= chosen.revision());
         notices.push(if is_covered { Notice::Note(text) } else { loss(text, Advice::NONE) });
+    }
+    if let Some(newer) = &chosen.unauthenticated {
+        notices.push(loss(format!("skipped newer data: {newer}"), newer.advice()));
     }
     if !chosen.is_exact {
         let revision = chosen.revision();

@@ -17,7 +17,7 @@ use history::{
 use jiff::Timestamp;
 use repository::{
     ClusterName, Repository, RepositoryError,
-    lineage::{DataLine, SeveralLines},
+    lineage::SeveralLines,
     listing::{FindError, Target},
 };
 use snapshot::DigestRule;
@@ -90,22 +90,18 @@ impl RepositoryPoint {
     }
 
     /// Chooses the point, and reports why it may not be the one that was meant. A point that a
-    /// running capture has not uploaded yet is waited for. `load_identities` is called only if data
-    /// may need decrypting.
+    /// running capture has not uploaded yet is waited for. The identities also authenticate it.
     pub async fn choose(
         repository: Repository,
         cluster: ClusterName,
         at: &RestorePoint,
-        load_identities: impl FnOnce() -> Identities,
+        identities: Identities,
         options: &ReadOptions,
     ) -> Result<Self, HistoryError> {
         let (lines, live) = (options.lines, options.live.as_ref());
         let (spool_dir, notices) =
             (options.spool_dir.clone(), options.notices.with_gate(options.on_loss));
-        let mut load_identities = Some(load_identities);
-        let load = load_identities.take_if(|_| at.names_key());
-        let identities = load.map_or_else(Identities::none, |load| load());
-        let mut access = HistoryAccess { repository, cluster, identities, spool_dir };
+        let access = HistoryAccess::new(repository, cluster, identities, spool_dir);
 
         // These are read first, so that writes during the wait do not count as missing.
         let others = Box::pin(options.elsewhere.list(&access, at, &notices)).await;
@@ -127,14 +123,7 @@ impl RepositoryPoint {
             upload = wait_for_upload(&access, awaited, &notices).await?;
             found = choose_once(&access, at, options, &mut doubts).await;
         }
-        let several = found.as_ref().ok().and_then(|chosen| chosen.several_lines.as_ref());
-        if lines != LineChoice::Current
-            && several.is_some_and(|several| several.lines.iter().any(DataLine::depends_on_history))
-            && let Some(load) = load_identities.take()
-        {
-            access.identities = load();
-            found = choose_once(&access, at, options, &mut doubts).await;
-        }
+
         let mut outage = None;
         if let Ok(chosen) = &found
             && let Some(several) = chosen.several_lines.clone()
@@ -153,7 +142,7 @@ impl RepositoryPoint {
             }
         }
         doubts.into_iter().for_each(|doubt| notices.emit(doubt.into()));
-        let chosen = found?;
+        let chosen = found.map_err(explain_other_keys)?;
         let of_live = live.and_then(|live| live.compare_auth(at, &chosen));
         let of_live = of_live.into_iter().chain(judge_upload(at, &chosen, live, upload));
         let later = find_furthest(&others, &chosen, at);
@@ -164,9 +153,6 @@ impl RepositoryPoint {
             .chain(of_live)
             .for_each(|notice| notices.emit(notice));
 
-        if let Some(load) = load_identities.filter(|_| chosen.may_need_key()) {
-            access.identities = load();
-        }
         let (etcd_version, requested) = (chosen.backup.manifest.etcd.version.clone(), at.clone());
         Ok(Self {
             access,
@@ -286,6 +272,17 @@ impl RepositoryPoint {
         drop(watcher);
         let (origin, notices) = (Origin::Repository(Box::new(self.clone())), self.notices.clone());
         Ok(LoadedPoint { snapshot, rule: DigestRule::Required, origin, notices }.count_keys().await)
+    }
+}
+
+/// The wrong key authenticates nothing either, but its user needs to hear that it is the wrong one.
+fn explain_other_keys(error: HistoryError) -> HistoryError {
+    match error {
+        HistoryError::Find(FindError::Unauthenticated(backup)) if backup.has_other_keys => {
+            let recipients = backup.manifest.expected_db().recipients;
+            CodecError::NotForUs { object: backup.manifest.db_path(), recipients }.into()
+        }
+        error => error,
     }
 }
 

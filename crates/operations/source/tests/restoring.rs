@@ -84,7 +84,7 @@ impl Site {
         };
         let repository = Repository::open(self.store()).await.unwrap();
         let (cluster, at) = ("prod".parse().unwrap(), at.parse().unwrap());
-        let point = RepositoryPoint::choose(repository, cluster, &at, Identities::none, &options);
+        let point = RepositoryPoint::choose(repository, cluster, &at, Identities::none(), &options);
         let mut point = point.await.unwrap();
         point.count_keys().await;
         (point, received)

@@ -137,6 +137,7 @@ impl FindingKind {
             | Self::IncludeChanged
             | Self::HostUnsupported => CheckKind::Files,
             Self::ClusterNameShared
+            | Self::Unauthenticated
             | Self::RevisionFell
             | Self::KeyLoss
             | Self::RecoveryUnfinished => CheckKind::Latest,

@@ -2,7 +2,7 @@
 
 use crate::{
     BackedUpCluster, BackupFailure, CheckKind, DrillFacts, Expectations, Finding, FindingKind,
-    LastBackup, LastDrill, PointSource, RestorablePoint, RunningCluster, backups,
+    LastBackup, LastDrill, PointSource, RestorablePoint, RunningCluster, authentication, backups,
     checks::{Observation, Observations},
     comparison::StoredData,
     files, history, keys, lines,
@@ -248,6 +248,9 @@ impl Evidence {
             findings: backups::check_damage(listing, last),
             ..Self::default()
         };
+        let latest_state = latest.map(|(point, base)| (base, point.revision, point.time));
+        evidence.findings.extend(authentication::check_backups(listing, latest_state));
+        evidence.findings.extend(sample.unauthenticated.clone());
         let Some(last) = last else { return evidence };
         if latest.is_some_and(|(point, _)| point.source == PointSource::Backup) {
             evidence.doubt = backups::BackupDoubt::find(listing, last, now);
@@ -261,9 +264,16 @@ impl Evidence {
         let own = &expected.recipients;
         evidence.has_newer_keys = last.manifest.compare_keys(own) == Some(Ordering::Greater);
         let slot = expected.schedule.as_ref().and_then(|schedule| schedule.previous_slot(now));
+        // This host cannot authenticate the backups of a newer key.
+        let recent = listing
+            .unauthenticated
+            .iter()
+            .filter(|other| !backups::is_future(other.manifest.finished, now));
+        let newest =
+            recent.chain([last]).max_by_key(|backup| backup.manifest.finished).unwrap_or(last);
         let is_superseded = (expected.host.as_deref().zip(slot))
-            .is_some_and(|(host, slot)| last.manifest.supersedes(host, own, slot));
-        evidence.superseded_by = is_superseded.then_some(last.id());
+            .is_some_and(|(host, slot)| newest.manifest.supersedes(host, own, slot));
+        evidence.superseded_by = is_superseded.then_some(newest.id());
         let findings = &mut evidence.findings;
         let shared = [
             backups::check_name(listing, &stretches, expected),

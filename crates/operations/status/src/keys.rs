@@ -67,7 +67,7 @@ impl Evidence {
 
 /// Describes the usable backups that none of these keys decrypts, if there are any.
 pub(crate) fn describe_sealed(listing: &Listing, keys: &[String]) -> Option<String> {
-    let usable = listing.backups.iter().filter(|backup| backup.unfit_reason().is_none());
+    let usable = listing.list_all().filter(|backup| backup.unfit_reason().is_none());
     let is_sealed = |backup: &&ListedBackup| {
         backup.manifest.encryption.is_some() && !is_for(&backup.manifest, keys)
     };

@@ -26,6 +26,7 @@
 //! **Invariant:** except for `daemon`, `host`, `recovery`, `runs`, `sheet` and the requests to etcd, the judgement is a pure function of the facts, the
 //! expectations and the time.
 
+mod authentication;
 mod backups;
 mod checks;
 mod comparison;

@@ -5,6 +5,7 @@ use crate::{
     Severity, StatusReport, UnconfiguredCluster, backups::report_no_backup, judge, read_facts,
 };
 use advice::{Explain, FailureKind, advise};
+use codec::TagKeys;
 use etcd_live::{ConnectOptions, Connector, Endpoint, one_line};
 use futures::{
     StreamExt,
@@ -35,6 +36,8 @@ const PROBES_PARALLEL: usize = 64;
 pub struct StatusSource {
     name: String,
     store: Result<Store, Finding>,
+    /// What authenticates its data.
+    keys: TagKeys,
     /// The clusters that are configured to back up to it.
     configured: Vec<ClusterSettings>,
     settings: Option<RepositorySettings>,
@@ -59,6 +62,7 @@ impl StatusSource {
         Self {
             name: store.url().to_owned(),
             store: Ok(store),
+            keys: TagKeys::default(),
             configured: Vec::new(),
             settings: None,
             asks_etcd: false,
@@ -85,11 +89,19 @@ impl StatusSource {
         Self {
             name: repository.name.clone(),
             store: store.map(|access| access.store),
+            keys: repository.read_available_tag_keys(),
             configured: settings.clusters.iter().filter(uses_it).cloned().collect(),
             settings: Some(repository.clone()),
             asks_etcd: true,
             named: None,
         }
+    }
+
+    /// Authenticates the data with these keys too, and with what they have seen of the repository.
+    #[must_use]
+    pub fn with_keys(self, mut keys: TagKeys) -> Self {
+        keys.extend(&self.keys);
+        Self { keys, ..self }
     }
 
     /// Leaves out the comparison, for a caller that examines the cluster itself.
@@ -116,7 +128,8 @@ impl StatusSource {
 
     /// Opens the repository.
     pub async fn open_repository(&self) -> Result<Repository, Finding> {
-        Repository::open(self.store.clone()?).await.map_err(report_error)
+        let repository = Repository::open(self.store.clone()?).await.map_err(report_error)?;
+        Ok(repository.with_keys(&self.keys))
     }
 
     /// Judges one of its clusters.
@@ -293,7 +306,7 @@ impl StatusReader<'_> {
             }
         };
         if is_discovered
-            && facts.listing.backups.is_empty()
+            && facts.listing.list_all().next().is_none()
             && facts.listing.unreadable.is_empty()
             && facts.listing.orphans.is_empty()
             && facts.catalog.timelines.is_empty()

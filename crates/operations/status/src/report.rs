@@ -263,6 +263,8 @@ pub enum FindingKind {
     BackupUnverified,
     /// Different clusters have backups under this name.
     ClusterNameShared,
+    /// A backup or the latest history has no valid authentication tag.
+    Unauthenticated,
     /// The configured private key is missing, unusable or the wrong one.
     KeyMissing,
     /// A backup that a recovery needs is encrypted to other recipients than the configured ones.

@@ -8,6 +8,7 @@
 //! verification to find.
 
 use crate::{ClusterFacts, Finding, FindingKind, backups, files, history::advise_new_base};
+use ::history::advise_unauthenticated;
 use advice::{Explain, advise};
 use etcd_live::one_line;
 use futures::{StreamExt, TryStreamExt, future::join_all, stream};
@@ -16,8 +17,8 @@ use repository::{
     BackupId, Manifest, Repository, RepositoryError,
     drills::DrillCause,
     history::{
-        BlockError, EMPTY_BLOCK_BYTES, ListedSegment, RevisionRange, SegmentName, Stretch,
-        TimelineId, find_latest,
+        Block, BlockCheck, BlockError, EMPTY_BLOCK_BYTES, ListedSegment, RevisionRange,
+        SegmentName, Stretch, TimelineId, find_latest,
     },
 };
 use stores::{REQUESTS_PARALLEL, StoreError};
@@ -40,6 +41,8 @@ pub(crate) struct Sample {
     pub(crate) files: Option<Finding>,
     /// The latest base, if the history after it is encrypted to other recipients.
     pub(crate) base_with_other_keys: Option<BackupId>,
+    /// Set if `latest` needs history that is not authenticated. Only a private key shows that.
+    pub(crate) unauthenticated: Option<Finding>,
     /// Whether the last backup was pruned or re-encrypted after the listing.
     pub(crate) is_outdated: bool,
 }
@@ -47,6 +50,8 @@ pub(crate) struct Sample {
 /// Why history cannot be replayed on its base.
 enum HistoryFault {
     OtherKeys,
+    /// The segment, and the first revision that only it has.
+    Unauthenticated(SegmentName, Revision),
     Damaged(SegmentName, BlockError),
     Unreadable(RepositoryError),
 }
@@ -124,6 +129,16 @@ impl Sample {
                 self.base_with_other_keys = Some(base.id);
                 Ok(())
             }
+            Err(HistoryFault::Unauthenticated(name, first)) => {
+                let message = format!(
+                    "history is not authenticated at revision {first} (segment {name}): it is from \
+                     a host with an earlier release or without the writer key, or from a stranger"
+                );
+                let help = advise_unauthenticated(&base.cluster, name, Revision(first.0 - 1));
+                self.unauthenticated =
+                    Some(Finding::problem(FindingKind::Unauthenticated, message, help));
+                Ok(())
+            }
             Err(HistoryFault::Damaged(name, error)) => {
                 let message = format!("history is damaged in {}: {error}", name.revisions);
                 Err(Finding::problem(FindingKind::HistoryDamaged, message, advise_new_base()))
@@ -191,7 +206,8 @@ async fn read_segments(
     needed: RevisionRange,
     opens_all: bool,
 ) -> Result<(), HistoryFault> {
-    let mut reader = SegmentReader::new(repository, base, segments);
+    let check = repository.check_blocks(&base.cluster).await.map_err(HistoryFault::Unreadable)?;
+    let mut reader = SegmentReader::new(repository, base, segments, check, needed.last);
     if needed.is_empty() {
         // A restore reads the last segment even if etcd has been idle.
         return reader.open(segments.last()).await;
@@ -218,10 +234,20 @@ struct SegmentReader<'a> {
     same_keys: Vec<RevisionRange>,
     other_keys: Vec<RevisionRange>,
     damaged: Vec<(SegmentName, BlockError)>,
+    check: BlockCheck,
+    /// The last revision that is needed.
+    last: Revision,
+    unauthenticated: Vec<(SegmentName, RevisionRange)>,
 }
 
 impl<'a> SegmentReader<'a> {
-    fn new(repository: &'a Repository, base: &'a Manifest, segments: &'a [ListedSegment]) -> Self {
+    fn new(
+        repository: &'a Repository,
+        base: &'a Manifest,
+        segments: &'a [ListedSegment],
+        check: BlockCheck,
+        last: Revision,
+    ) -> Self {
         Self {
             repository,
             base,
@@ -230,6 +256,9 @@ impl<'a> SegmentReader<'a> {
             same_keys: Vec::new(),
             other_keys: Vec::new(),
             damaged: Vec::new(),
+            check,
+            last,
+            unauthenticated: Vec::new(),
         }
     }
 
@@ -261,6 +290,10 @@ impl<'a> SegmentReader<'a> {
                 Some(_) => return Ok(()),
                 None if has_other_keys => return Err(HistoryFault::OtherKeys),
                 None => {
+                    let mut untagged = self.unauthenticated.iter();
+                    if let Some((name, held)) = untagged.find(|(_, held)| has(*held, revision)) {
+                        return Err(HistoryFault::Unauthenticated(*name, held.first()));
+                    }
                     let damaged =
                         self.damaged.iter().find(|(name, _)| has(name.revisions, revision));
                     return damaged
@@ -283,13 +316,37 @@ impl<'a> SegmentReader<'a> {
             let (blocks, damage) = read.map_err(HistoryFault::Unreadable)?;
             self.damaged.extend(damage.map(|error| (*name, error)));
             for block in blocks {
-                match self.base.encryption.is_some() && block.has_other_keys(self.base) {
-                    true => self.other_keys.push(block.index.revisions()),
-                    false => self.same_keys.push(block.index.revisions()),
+                let revisions = block.index.revisions();
+                if self.base.encryption.is_some() && block.has_other_keys(self.base) {
+                    self.other_keys.push(revisions);
+                } else if self.is_sampled(revisions, revision)
+                    && self.is_unauthenticated(&block).await?
+                {
+                    self.unauthenticated.push((*name, revisions));
+                } else {
+                    self.same_keys.push(revisions);
                 }
             }
         }
         Ok(())
+    }
+
+    /// Whether a block has the revision that is being read, or the last one. A merged segment has
+    /// hundreds of others, and each would cost a decryption.
+    fn is_sampled(&self, block: RevisionRange, revision: Revision) -> bool {
+        has(block, revision) || has(block, self.last)
+    }
+
+    /// Returns false for a block that this process cannot decrypt.
+    async fn is_unauthenticated(&self, block: &Block) -> Result<bool, HistoryFault> {
+        if !self.check.is_required() {
+            return Ok(false);
+        }
+        let Ok(content) = block.open("a segment", self.repository.keys().identities()) else {
+            return Ok(false);
+        };
+        let is_accepted = self.check.accepts(block, Some(&content)).await;
+        Ok(!is_accepted.map_err(HistoryFault::Unreadable)?)
     }
 }
 

@@ -25,6 +25,7 @@ impl FindingKind {
             self,
             Self::KeyMissing
                 | Self::KeyMismatch
+                | Self::Unauthenticated
                 | Self::SheetOutdated
                 | Self::EncryptionKeyMissing
                 | Self::IncludeMissing

@@ -63,6 +63,10 @@ means! {
     IncludeUnencrypted,
     /// The private keys that open backups.
     Identities,
+    /// The key that authenticates backups on a machine without the private key.
+    WriterKey,
+    /// Reading data that is not authenticated.
+    AllowUnauthenticated,
     /// The passphrase of a file with private keys.
     Passphrase,
     /// Waiting until another writer is done.

@@ -36,7 +36,7 @@ macro_rules! verbs {
 
 verbs! {
     Backup "backup" [BACKUPS, ETCD],
-    Confirm "confirm" [BACKUPS, ETCD],
+    Confirm "confirm" [BACKUPS, KEY, ETCD],
     Capture "history capture" [BACKUPS, ETCD],
     Doctor "doctor" [BACKUPS, ETCD],
     Status "status" [BACKUPS],

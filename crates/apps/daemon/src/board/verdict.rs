@@ -86,7 +86,7 @@ impl StatusBoard {
     pub(crate) fn awaits_remedy(&self, cluster: &ClusterName, repository: &str) -> bool {
         use FindingKind::{
             BackupBlocked, ClusterChanged, ClusterNameShared, ClusterSplit, IncludeChanged,
-            IncludeMissing, KeyMismatch, KeyMissing, RevisionFell, SheetOutdated,
+            IncludeMissing, KeyMismatch, KeyMissing, RevisionFell, SheetOutdated, Unauthenticated,
         };
         self.update(cluster, repository, |state| {
             state.verdict.iter().flat_map(|verdict| &verdict.attention).any(|it| {
@@ -103,6 +103,7 @@ impl StatusBoard {
                                 | KeyMissing
                                 | RevisionFell
                                 | SheetOutdated
+                                | Unauthenticated
                         )
             })
         })

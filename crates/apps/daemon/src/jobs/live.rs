@@ -147,6 +147,9 @@ impl LiveJobs {
         let reader = place.readers.get(cluster).ok_or_else(|| unknown_name(cluster.as_str()))?;
         let (settings, now) = (self.cluster(cluster)?.clone(), self.clock.now());
         let facts = reader.read(&repository, cluster, now).await.map_err(|e| Failure::from(&e))?;
+        if facts.listing.requires_tags {
+            place.remember_tags(cluster);
+        }
         let drills = drill::read_results(&facts.drills, &repository, cluster).await;
         let oldest_backup =
             facts.listing.backups.iter().map(|backup| backup.manifest.started).min();
@@ -253,7 +256,7 @@ impl LiveJobs {
     async fn prune(&self, cluster: &ClusterName, name: &str) -> Result<PruneReport, Failure> {
         let place = self.place(name)?;
         let policy = self.cluster(cluster)?.retention.as_ref().unwrap_or(&place.retention);
-        let opened = Repository::open(place.store.clone()).await;
+        let opened = place.open_repository().await;
         let repository = opened.map_err(|error| Failure::from(&error))?;
         if let Some(locked) =
             self.pruner.find_recent(&repository, cluster, policy, self.clock.now())
@@ -345,8 +348,8 @@ impl DaemonJobs for LiveJobs {
         Box::pin(async move {
             let (connector, endpoints) =
                 connect(self.clusters.get(cluster)?, &self.certificates).ok()?;
-            let store = &self.places.get(repository)?.store;
-            backup::has_backup_since(&connector, &endpoints, store, cluster, since).await
+            let repository = self.open(repository).await.ok()??;
+            backup::has_backup_since(&connector, &endpoints, &repository, cluster, since).await
         })
     }
 

@@ -47,6 +47,11 @@ impl ConfiguredRepository {
         let own = settings.clusters.iter().filter(|it| it.repositories.contains(&section.name));
         let address = format!("{} {endpoint}", section.url).trim_end().to_owned();
         let previous = previous.filter(|it| it.address == address);
+        let access = RepositoryAccess::open(section, log)?;
+        for cluster in own.clone().filter(|cluster| known.has_tags(cluster.name.as_str(), &address))
+        {
+            access.encoding.tag_keys.record_tags(cluster.name.as_str(), true);
+        }
         let reader =
             |name| previous.and_then(|it| it.readers.get(name).cloned()).unwrap_or_default();
         Ok(Self {
@@ -60,7 +65,7 @@ impl ConfiguredRepository {
                 .filter(|it| it.section.recipients == section.recipients)
                 .map(|it| it.superseded.clone())
                 .unwrap_or_default(),
-            access: RepositoryAccess::open(section, log)?,
+            access,
             address,
             known,
             overwrite_warning: Once::new(),
@@ -79,7 +84,7 @@ impl ConfiguredRepository {
     pub(super) async fn open(&self) -> Result<Option<Repository>, Failure> {
         // Read first: a backup may create the repository just after it was found missing.
         let known = self.name_and_known_id();
-        match (Repository::open(self.store.clone()).await, known) {
+        match (self.open_repository().await, known) {
             (Err(RepositoryError::NotARepository { url, view }), Some((_, id))) => {
                 Err(Failure::from(&RepositoryError::Gone { url, id, view }))
             }
@@ -104,6 +109,11 @@ impl ConfiguredRepository {
                 "the repository at this location was replaced by a different one"
             );
         }
+    }
+
+    /// Remembers across restarts that the cluster's data must be authenticated.
+    pub(super) fn remember_tags(&self, cluster: &ClusterName) {
+        self.known.remember_tags(cluster.as_str(), &self.address);
     }
 
     pub(super) async fn is_create_only(&self) -> Result<bool, Failure> {

@@ -43,7 +43,19 @@ impl EventRecorder {
                 self.created()[repository] |= is_new;
                 self.places[repository].remember(cluster, &id, is_new);
             }
+            Event::Adopted { repository, backups } => tracing::info!(
+                %cluster, repository = name(repository), backups,
+                "backups are authenticated from now on; adopted the earlier backups and history"
+            ),
+            Event::NotTagged { repository } => tracing::warn!(
+                %cluster, repository = name(repository),
+                "this backup is not authenticated, unlike the previous one; set the repository's \
+                 `identities` or `writer-keys`"
+            ),
             Event::Committed { repository, manifest } => {
+                if !manifest.tags.is_empty() {
+                    self.places[repository].remember_tags(cluster);
+                }
                 if let Some(doubt) = &manifest.etcd.doubt {
                     tracing::warn!(
                         %cluster, repository = name(repository), %doubt, "newer data may exist than was backed up"

@@ -9,7 +9,7 @@ use crate::{
     report::{self, Exit, Failure},
     selection::suggest,
 };
-use codec::{Identities, SecretString};
+use codec::{Identities, SecretString, TagKeys, TagPolicy};
 use jiff::Timestamp;
 use repository::{ClusterName, Manifest, Repository, listing::Target};
 use settings::{DEFAULT_FILE, RepositoryAccess, RepositorySettings, Settings, SettingsError};
@@ -53,7 +53,7 @@ pub(crate) struct RepositoryArgs {
 pub(crate) struct IdentityArgs {
     /// Private key file (age) for encrypted backups [env: LIFEBOAT_IDENTITY]
     ///
-    /// Without recipients, new backups and history are encrypted to this key.
+    /// It also authenticates them. Without recipients, new backups and history are encrypted to it.
     /// If the file has a passphrase, it is read from --passphrase-file, LIFEBOAT_PASSPHRASE or a
     /// terminal prompt.
     #[arg(long = "identity", help_heading = HEADING, value_name = "FILE")]
@@ -62,6 +62,10 @@ pub(crate) struct IdentityArgs {
     /// File with the passphrase of --identity [env: LIFEBOAT_PASSPHRASE_FILE]
     #[arg(long, help_heading = HEADING, value_name = "FILE")]
     pub(crate) passphrase_file: Option<PathBuf>,
+
+    /// Use backups and history that are not authenticated
+    #[arg(long, help_heading = HEADING)]
+    pub(crate) allow_unauthenticated: bool,
 
     /// A file may be a pipe or have a passphrase, so it is read only once.
     #[arg(skip)]
@@ -114,7 +118,7 @@ impl RepositoryArgs {
 
     /// The same, as a repository that is there already.
     pub(crate) async fn open(&self) -> Result<Repository, Failure> {
-        Ok(Repository::open(self.place()?.store).await?)
+        self.place()?.open(&IdentityArgs::default()).await
     }
 
     /// The repository of a URL, or of a name in the config file; the file's only one if nothing is said.
@@ -151,13 +155,28 @@ impl RepositoryArgs {
 }
 
 impl ChosenRepository {
-    /// The identities that it takes to find a point. Most take none, and then no passphrase is asked for.
-    pub(crate) fn identities_to_find(
-        &self,
-        args: &IdentityArgs,
-        point: &history::RestorePoint,
-    ) -> Result<Identities, Failure> {
-        if point.names_key() { self.configured_identities(args) } else { Ok(Identities::none()) }
+    /// Opens the repository, with the keys that authenticate its data.
+    pub(crate) async fn open(&self, args: &IdentityArgs) -> Result<Repository, Failure> {
+        let keys = self.tag_keys(args)?;
+        Ok(Repository::open(self.store.clone()).await?.with_keys(&keys))
+    }
+
+    /// The keys that tag and authenticate its data. Listing and writing need none, so only a file
+    /// that the user has named must be readable.
+    pub(crate) fn tag_keys(&self, args: &IdentityArgs) -> Result<TagKeys, Failure> {
+        let mut keys =
+            self.settings.as_ref().map(|it| it.encoding.tag_keys.clone()).unwrap_or_default();
+        match self.configured_identities(args) {
+            Err(failure) if !args.identities.is_empty() => return Err(failure),
+            identities => keys.extend(&TagKeys::of(&identities.unwrap_or_default())),
+        }
+        if let Some(KeySource::Config(section)) = &self.keys {
+            keys.extend(&section.read_available_tag_keys());
+        }
+        if let Some(file) = setting(None, "LIFEBOAT_WRITER_KEY") {
+            keys.extend(&TagKeys::read_file(file.as_ref())?);
+        }
+        Ok(keys)
     }
 
     /// What decrypts that backup: what the flags name, else what the config file does. Nothing is read, and no
@@ -175,11 +194,16 @@ impl ChosenRepository {
 
     /// What decrypts any of its backups.
     pub(crate) fn configured_identities(&self, args: &IdentityArgs) -> Result<Identities, Failure> {
-        let identities = args.read()?;
-        match &self.keys {
+        let mut identities = args.read()?;
+        identities.extend(&self.read_own_identities(identities.is_empty())?);
+        Ok(identities)
+    }
+
+    fn read_own_identities(&self, are_needed: bool) -> Result<Identities, Failure> {
+        match self.keys.as_ref().filter(|_| are_needed) {
             #[cfg(feature = "operator")]
-            Some(KeySource::BackupStore(store)) if identities.is_empty() => store.read_identities(),
-            Some(KeySource::Config(section)) if identities.is_empty() => {
+            Some(KeySource::BackupStore(store)) => store.read_identities(),
+            Some(KeySource::Config(section)) => {
                 settings::read_identities(section).map_err(|error| {
                     let message = format!("cannot read the identities of repository {}", self.name);
                     let help = "pass the private key with --identity FILE, or correct \
@@ -187,7 +211,7 @@ impl ChosenRepository {
                     Failure::caused(Exit::Usage, message, &error, help)
                 })
             }
-            _ => Ok(identities),
+            None => Ok(Identities::none()),
         }
     }
 
@@ -330,6 +354,11 @@ pub(crate) fn spool_dir(
 }
 
 impl IdentityArgs {
+    /// One key file, with the passphrase from the environment or the terminal.
+    pub(crate) fn of_file(file: PathBuf) -> Self {
+        Self { identities: vec![file], ..Self::default() }
+    }
+
     /// Reads the identities; may ask for a passphrase on the terminal.
     pub(crate) fn read(&self) -> Result<Identities, Failure> {
         if let Some(identities) = self.cached.get() {
@@ -342,6 +371,11 @@ impl IdentityArgs {
         let mut identities = Identities::none();
         for file in files {
             identities.add_file(&file, |path| self.passphrase(path))?;
+        }
+        if self.allow_unauthenticated {
+            identities.set_tag_policy(TagPolicy::Ignore);
+        } else if setting(None, "LIFEBOAT_REQUIRE_AUTHENTICATION").is_some() {
+            identities.set_tag_policy(TagPolicy::Require);
         }
         Ok(self.cached.get_or_init(|| identities).clone())
     }

@@ -1,7 +1,8 @@
 //! `confirm`: accepts the data of the running cluster.
 
 use super::{
-    args::{RepositoryArgs, load_settings, one_cluster, require_cluster_name},
+    adopt::AdoptRequest,
+    args::{IdentityArgs, RepositoryArgs, load_settings, one_cluster, require_cluster_name},
     backup::BackupArgs,
     encoding::EncodingArgs,
     events::Show,
@@ -40,6 +41,12 @@ pub(crate) struct ConfirmArgs {
     #[arg(long, value_name = "NAME")]
     cluster: Option<ClusterName>,
 
+    /// Instead, accept the stored backups and history that are not authenticated
+    ///
+    /// Needs the private key, but no running cluster.
+    #[arg(long)]
+    unauthenticated: bool,
+
     /// Show what would be accepted, without a backup or a confirmation
     #[arg(long, short = 'n')]
     dry_run: bool,
@@ -53,6 +60,9 @@ pub(crate) struct ConfirmArgs {
 
     #[command(flatten)]
     encoding: EncodingArgs,
+
+    #[command(flatten)]
+    identities: IdentityArgs,
 }
 
 #[derive(Serialize)]
@@ -93,6 +103,16 @@ struct OpenQuestion {
 
 impl ConfirmArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
+        if self.unauthenticated {
+            let request = AdoptRequest {
+                place: self.repository.place()?,
+                identities: &self.identities,
+                cluster: self.cluster.as_ref(),
+                dry_run: self.dry_run,
+                yes: self.yes,
+            };
+            return request.run(context.format);
+        }
         let job = block_on(self.prepare_backup(context))?;
         let interrupt = Interrupt::watch()?;
         let mut found = block_on(self.examine(&job, &interrupt))?;
@@ -148,9 +168,9 @@ impl ConfirmArgs {
                 "omit --endpoints, or also pass --repo URL",
             ));
         }
-        if self.encoding.is_given() {
-            let (place, identities) = (self.repository.place()?, Default::default());
-            job.targets = vec![self.encoding.make_target(place, &identities, false)?];
+        if self.encoding.is_given() || !self.identities.identities.is_empty() {
+            let place = self.repository.place()?;
+            job.targets = vec![self.encoding.make_target(place, &self.identities, false)?];
         }
         Ok(job)
     }
@@ -159,7 +179,7 @@ impl ConfirmArgs {
         let mut opened = Vec::new();
         for target in &job.targets {
             let repository = interrupt.cut_short(async {
-                let repository = Repository::open(target.store.clone()).await?;
+                let repository = target.open_repository().await?;
                 // A mistyped name must not start the backups of a new cluster.
                 one_cluster(&repository, Some(&job.cluster)).await?;
                 Ok(repository)

@@ -85,7 +85,9 @@ impl CopyArgs {
         let options = self.options(&place, &to)?;
         let interrupt = Interrupt::watch()?;
         block_on(async {
-            let from = Repository::open(place.store).await?;
+            let from = place.open(&self.identities).await?;
+            let mut keys = to.tag_keys(&IdentityArgs::default())?;
+            keys.extend(from.keys());
             if to.store.url() == from.store().url() {
                 return Err(usage(
                     "the source and destination are the same repository",
@@ -98,7 +100,7 @@ impl CopyArgs {
                 Timestamp::now(),
                 known.as_deref(),
             );
-            let to = opening.await?;
+            let to = opening.await?.with_keys(&keys);
             known::remember(to.store(), to.id());
             if to.is_new() {
                 tell_new_repository(to.store().url());
@@ -118,6 +120,7 @@ impl CopyArgs {
                 // What was asked for by name was found; of all others, none is left out in silence.
                 if self.targets.is_empty() {
                     failure = failure.or(unreadable_failure(&listing));
+                    super::list::warn_unauthenticated(&listing, "was not copied");
                 }
                 let options = self.encrypt_plain_backups(options.clone(), &listing, &ids)?;
                 let report =
@@ -194,10 +197,12 @@ impl CopyArgs {
             None => None,
         };
         let storage = match encoding {
-            Some(encoding) => CopyStorage::Anew {
-                encoding,
-                identities: from.configured_identities(&self.identities)?,
-            },
+            Some(mut encoding) => {
+                encoding.tag_keys.extend(&self.encoding.read()?.tag_keys);
+                encoding.tag_keys.extend(&to.tag_keys(&IdentityArgs::default())?);
+                let identities = from.configured_identities(&self.identities)?;
+                CopyStorage::Anew { encoding, identities }
+            }
             None => CopyStorage::AsIs,
         };
         let bandwidth = self.encoding.bandwidth().cloned();

@@ -21,6 +21,13 @@ pub(crate) struct EncodingArgs {
     #[arg(long = "recipients-file", help_heading = HEADING, value_name = "FILE")]
     recipients_files: Vec<PathBuf>,
 
+    /// Writer key file, which authenticates new data without the private key [env:
+    /// LIFEBOAT_WRITER_KEY]
+    ///
+    /// `lifeboat init --print-writer-key` creates one. It cannot decrypt.
+    #[arg(long = "writer-key", help_heading = HEADING, value_name = "FILE")]
+    writer_keys: Vec<PathBuf>,
+
     /// Upload limit in bytes per second, such as 10MiB
     #[arg(long, help_heading = HEADING, value_name = "RATE")]
     bandwidth_limit: Option<Bandwidth>,
@@ -56,13 +63,17 @@ impl EncodingArgs {
         Ok(Encoding {
             level: self.level.unwrap_or(LEVEL_DEFAULT),
             recipients: self.recipients()?,
+            tag_keys: settings::read_writer_keys(&self.writer_keys)?,
             bandwidth: self.bandwidth_limit.clone(),
         })
     }
 
     /// Whether any flag says how to store.
     pub(crate) fn is_given(&self) -> bool {
-        self.names_recipients() || self.bandwidth_limit.is_some() || self.level.is_some()
+        self.names_recipients()
+            || !self.writer_keys.is_empty()
+            || self.bandwidth_limit.is_some()
+            || self.level.is_some()
     }
 
     /// Whether any flag says who shall read.
@@ -103,6 +114,9 @@ impl ChosenRepository {
             None => identities.read(),
         };
         encoding.recipients = encoding.recipients.or_identities(may_expose, read_identities)?;
+        let given = std::mem::replace(&mut encoding.tag_keys, self.tag_keys(identities)?);
+        encoding.tag_keys.extend(&given);
+        encoding.tag_keys.check_recipients(&encoding.recipients)?;
         let Self { name, store, settings, .. } = self;
         let keys = encoding.recipients.keys();
         if settings.is_some_and(|configured| configured.encoding.recipients.keys() == keys)

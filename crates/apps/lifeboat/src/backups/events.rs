@@ -230,6 +230,19 @@ impl PrinterState {
                 );
                 stderr_line!("help: use the same recipients on all hosts, then back up again");
             }
+            Event::Adopted { repository, backups } => info_line!(
+                "note: backups in {} are authenticated from now on; adopted the earlier ones \
+                 ({backups}) and their history",
+                self.repositories[repository]
+            ),
+            Event::NotTagged { repository } => {
+                warning!(
+                    "in {}: this backup is not authenticated, unlike the previous one, so a \
+                     restore will skip it",
+                    self.repositories[repository]
+                );
+                stderr_line!("help: pass --writer-key FILE or --identity FILE, then back up again");
+            }
             Event::MarkerMissing { repository } => stderr_line!(
                 "note: {}: {}",
                 self.repositories[repository],

@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{context::CommandContext, report::Failure};
 use history::HistoryAccess;
-use repository::{ClusterName, Repository};
+use repository::ClusterName;
 use std::path::PathBuf;
 
 /// Continuous backup for point-in-time recovery (PITR)
@@ -77,7 +77,7 @@ impl WriteArgs {
     /// Opens history that is there already.
     async fn open(&self) -> Result<(HistoryAccess, backup::Target), Failure> {
         let place = self.repository.place()?;
-        let repository = Repository::open(place.store.clone()).await?;
+        let repository = place.open(&self.identities).await?;
         let access = HistoryAccess {
             cluster: one_cluster(&repository, self.cluster.as_ref()).await?,
             repository,

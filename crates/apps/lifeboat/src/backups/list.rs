@@ -3,14 +3,14 @@
 mod terminal;
 mod tree;
 
-use super::args::{BackupFilter, RepositoryArgs, warn_if_hidden};
+use super::args::{BackupFilter, IdentityArgs, RepositoryArgs, warn_if_hidden};
 use crate::{
     context::{CommandContext, block_on},
     output::{self, Format, humanize_bytes},
     report::{Exit, Failure, for_cluster, help},
     selection::suggest,
 };
-use advice::advise;
+use advice::{Explain, advise};
 use jiff::Timestamp;
 #[cfg(feature = "operator")]
 use operator::store::{BackupsInStore, show_once};
@@ -41,6 +41,9 @@ pub(crate) struct ListArgs {
     #[command(flatten)]
     filter: BackupFilter,
 
+    #[command(flatten)]
+    identities: IdentityArgs,
+
     /// Recreate the EtcdBackup objects of this BackupStore in Kubernetes
     ///
     /// The BackupStore must point to this repository. KUBECONFIG selects the Kubernetes cluster and
@@ -55,12 +58,17 @@ pub(crate) struct ListArgs {
 const HEADERS: [&str; 9] =
     ["Cluster", "Name", "Age", "Revision", "Keys", "Size", "Stored", "Saved", "State"];
 
+/// The state of a backup that is set aside.
+const SET_ASIDE: &str = "unauthenticated";
+
 /// One backup in the JSON: its manifest, and what the repository knows besides.
 #[derive(Serialize)]
 pub(super) struct BackupJson<'a> {
     cluster: &'a ClusterName,
     name: BackupId,
     state: String,
+    /// Null without a key.
+    authenticated: Option<bool>,
     pins: &'a [String],
     #[serde(skip_serializing_if = "Option::is_none")]
     last_check: Option<Timestamp>,
@@ -90,6 +98,9 @@ struct UnreadableJson<'a> {
 struct ListJson<'a> {
     repository: &'a str,
     backups: Vec<BackupJson<'a>>,
+    /// The backups that are set aside.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    unauthenticated: Vec<BackupJson<'a>>,
     unfinished: Vec<OrphanJson<'a>>,
     unreadable: Vec<UnreadableJson<'a>>,
     /// Clusters whose last backup has a lower revision than an earlier one.
@@ -110,7 +121,7 @@ impl ListArgs {
         let is_for_terminal = is_default_format && stdout().is_terminal();
         let mut tables = Vec::new();
         let (url, listings, fallen) = block_on(async {
-            let repository = self.repository.open().await?;
+            let repository = self.repository.place()?.open(&self.identities).await?;
             let (mut listings, mut fallen) = (Vec::new(), Vec::new());
             let clusters = self.filter.named_or_stored_clusters(&repository).await?;
             #[cfg(feature = "operator")]
@@ -128,7 +139,10 @@ impl ListArgs {
                 fallen.extend(listing.fallen_revision(now).map(|fell| (cluster, fell)));
                 let tree = is_for_terminal.then(|| tree::render(&listing, &catalog, now));
                 listing.backups.retain(|backup| self.filter.covers(backup.manifest.started));
-                if let Some(tree) = tree.filter(|_| !listing.backups.is_empty()) {
+                listing
+                    .unauthenticated
+                    .retain(|backup| self.filter.covers(backup.manifest.started));
+                if let Some(tree) = tree.filter(|_| listing.list_all().next().is_some()) {
                     tables.push(terminal::render(&listing, now) + &tree);
                 }
                 listings.push(listing);
@@ -219,6 +233,14 @@ async fn note_history(repository: &Repository, listing: &Listing) -> HistoryCata
 
 /// What is there besides backups, on stderr.
 fn tell_rest(listing: &Listing) {
+    warn_unauthenticated(listing, "is set aside");
+    if listing.requires_tags && !listing.backups.is_empty() {
+        let others = if listing.unauthenticated.is_empty() { "" } else { " other" };
+        info_line!("note: all{others} backups of {} are authenticated", listing.cluster);
+    } else if listing.backups.iter().any(|backup| backup.authenticity.is_authenticated().is_some())
+    {
+        info_line!("note: no backup of {} is authenticated by this key", listing.cluster);
+    }
     warn_unreadable(listing);
     let unfinished = || listing.orphans.iter().filter(|orphan| !orphan.is_only_closed());
     let (count, bytes) = (unfinished().count(), unfinished().map(OrphanFolder::stored_bytes).sum());
@@ -258,8 +280,24 @@ pub(crate) fn warn_unreadable(listing: &Listing) {
     warn_vanished(listing);
 }
 
+/// Reports the backups that are set aside, and the `effect` of that on this command.
+pub(super) fn warn_unauthenticated(listing: &Listing, effect: &str) {
+    const NAMED_MAX: usize = 5;
+    let backups = listing.unauthenticated.iter().take(NAMED_MAX);
+    let backups: Vec<_> = backups.map(|backup| listing.describe_unauthenticated(backup)).collect();
+    for backup in &backups {
+        warning!("{backup}, so it {effect}");
+    }
+    if let Some(more @ 1..) = listing.unauthenticated.len().checked_sub(NAMED_MAX) {
+        warning!("{more} further backups of {} are not authenticated", listing.cluster);
+    }
+    if let Some(latest) = backups.first() {
+        stderr_line!("help: {}", for_cluster(&latest.advice(), &listing.cluster));
+    }
+}
+
 /// Reports the pinned backups that no longer exist.
-pub(super) fn warn_vanished(listing: &Listing) {
+fn warn_vanished(listing: &Listing) {
     for (pin, id) in &listing.vanished {
         let remove =
             advise!("copy it back, or run `lifeboat keep --remove {}`").about(pin.to_string());
@@ -276,17 +314,20 @@ fn render(
 ) -> String {
     let now = Timestamp::now();
     let backups = || listings.iter().flat_map(|listing| &listing.backups);
+    let set_aside = || listings.iter().flat_map(|listing| &listing.unauthenticated);
+    let rows = || {
+        let others = set_aside().map(|backup| row(backup, SET_ASIDE.to_owned(), now));
+        backups().map(move |backup| row(backup, state(backup), now)).chain(others)
+    };
     match format {
-        Format::Simple => {
-            backups().map(|backup| output::join_cells(&row(backup, now)) + "\n").collect()
-        }
-        Format::Table => {
-            let rows: Vec<_> = backups().map(|backup| row(backup, now)).collect();
-            output::draw_table(&HEADERS, &rows)
-        }
+        Format::Simple => rows().map(|row| output::join_cells(&row) + "\n").collect(),
+        Format::Table => output::draw_table(&HEADERS, &rows().collect::<Vec<_>>()),
         Format::Json => output::to_json_line(&ListJson {
             repository: url,
             backups: backups().map(BackupJson::of).collect(),
+            unauthenticated: set_aside()
+                .map(|backup| BackupJson { state: SET_ASIDE.to_owned(), ..BackupJson::of(backup) })
+                .collect(),
             unfinished: listings.iter().flat_map(orphans).collect(),
             unreadable: listings.iter().flat_map(unreadable).collect(),
             fallen: fallen
@@ -325,6 +366,7 @@ impl<'a> BackupJson<'a> {
             cluster: &backup.manifest.cluster,
             name: backup.manifest.id,
             state: state(backup),
+            authenticated: backup.authenticity.is_authenticated(),
             pins: &backup.pins,
             last_check: backup.last_check,
             stored_bytes: backup.stored_bytes(),
@@ -333,7 +375,7 @@ impl<'a> BackupJson<'a> {
     }
 }
 
-fn row(backup: &ListedBackup, now: Timestamp) -> Vec<String> {
+fn row(backup: &ListedBackup, state: String, now: Timestamp) -> Vec<String> {
     let manifest = &backup.manifest;
     let pinned = if backup.pins.is_empty() {
         String::new()
@@ -350,7 +392,7 @@ fn row(backup: &ListedBackup, now: Timestamp) -> Vec<String> {
         humanize_bytes(manifest.db.bytes),
         humanize_bytes(backup.stored_bytes()),
         saved(manifest.db.bytes, manifest.object.stored.bytes),
-        state(backup) + doubtful + &pinned,
+        state + doubtful + &pinned,
     ]
 }
 
@@ -389,6 +431,10 @@ pub(super) fn fields(backup: &ListedBackup) -> String {
         ("SHA256", text(&manifest.db.sha256)),
         ("State", text(&state(backup))),
     ];
+    let authenticated = backup.authenticity.is_authenticated();
+    lines.extend(
+        authenticated.map(|is_authenticated| ("Authenticated", is_authenticated.to_string())),
+    );
     lines.extend(backup.pins.iter().map(|pin| ("Pin", text(pin))));
     lines.into_iter().map(|(name, value)| format!("\"{name}\" : {value}\n")).collect()
 }

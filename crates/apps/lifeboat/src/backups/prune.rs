@@ -68,6 +68,9 @@ pub(crate) struct PruneArgs {
     policy: PolicyArgs,
 
     #[command(flatten)]
+    identities: super::IdentityArgs,
+
+    #[command(flatten)]
     repository: RepositoryArgs,
 }
 
@@ -132,7 +135,7 @@ impl PruneArgs {
             if !self.dry_run {
                 place.store.check_writable()?;
             }
-            let repository = Repository::open(place.store).await?;
+            let repository = place.open(&self.identities).await?;
             let is_url = place.settings.is_none();
             let of_place = place.settings.map(|settings| settings.retention);
             let filter = BackupFilter { clusters: self.clusters.clone(), since: None, until: None };

@@ -11,7 +11,7 @@ use crate::{
     output::{self, Format},
     report::Failure,
 };
-use jobs::rewrite::{list_skipped, rekey_cluster, select_backups};
+use jobs::rewrite::{list_skipped, rekey_cluster, require_new_writer_key, select_backups};
 use repository::{BackupId, ClusterName, Repository, listing::Target, rekey::RekeyedBackup};
 use serde::Serialize;
 
@@ -82,7 +82,7 @@ impl DoneJson<'_> {
 impl RekeyArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
         super::args::warn_future_targets(&self.targets);
-        let encoding = self.encoding.read()?;
+        let mut encoding = self.encoding.read()?;
         if !encoding.is_encrypted() {
             return Err(usage(
                 "no recipients specified",
@@ -91,11 +91,17 @@ impl RekeyArgs {
         }
         let place = self.repository.place()?;
         block_on(async {
-            let repository = Repository::open(place.store.clone()).await?;
+            encoding.tag_keys.extend(&place.tag_keys(&self.identities)?);
+            let repository =
+                Repository::open(place.store.clone()).await?.with_keys(&encoding.tag_keys);
             let cluster = one_cluster(&repository, self.cluster.as_ref()).await?;
             let listing = repository.backups(&cluster).await?;
             let ids = select_backups(&listing, &self.targets, |_| true)?;
             require_acceptance(&list_skipped(&listing, &self.targets))?;
+            require_new_writer_key(&listing, &encoding)?;
+            if self.all {
+                super::list::warn_unauthenticated(&listing, "keeps its encryption");
+            }
             let has_history = repository.history(&cluster).await?.next_number > 1;
             let with_history = has_history && self.all;
             if has_history && !self.all {

@@ -1,8 +1,8 @@
 //! `show`: all that is known of one backup.
 
 use super::{
-    args::{RepositoryArgs, one_cluster},
-    list::{BackupJson, fields, state, warn_fallen, warn_unreadable},
+    args::{IdentityArgs, RepositoryArgs, one_cluster},
+    list::{BackupJson, fields, state, warn_fallen, warn_unauthenticated, warn_unreadable},
 };
 use crate::{
     context::{CommandContext, block_on},
@@ -36,6 +36,9 @@ pub(crate) struct ShowArgs {
     cluster: Option<ClusterName>,
 
     #[command(flatten)]
+    identities: IdentityArgs,
+
+    #[command(flatten)]
     repository: RepositoryArgs,
 }
 
@@ -43,10 +46,11 @@ impl ShowArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
         super::args::warn_future_targets([&self.target]);
         let (url, backup) = block_on(async {
-            let repository = self.repository.open().await?;
+            let repository = self.repository.place()?.open(&self.identities).await?;
             let cluster = one_cluster(&repository, self.cluster.as_ref()).await?;
             let listing = repository.backups_near(&cluster, &self.target, Timestamp::now()).await?;
             warn_unreadable(&listing);
+            warn_unauthenticated(&listing, "is set aside");
             let found = listing.find(&self.target, Timestamp::now())?;
             warn_fallen(found.fallen.as_ref(), &listing.cluster);
             let damage = repository.damage(&cluster, found.backup.id()).await?;
@@ -79,6 +83,7 @@ fn text(url: &str, backup: &ListedBackup) -> String {
         ),
         ("repository", url.to_owned()),
         ("state", state(backup)),
+        ("origin", backup.authenticity.describe().to_owned()),
         ("begun", format!("{:.0} ({})", manifest.started, ago(manifest.started, Timestamp::now()))),
         ("finished", format!("{:.0}", manifest.finished)),
         ("made from", source(manifest)),

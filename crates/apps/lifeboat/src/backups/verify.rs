@@ -4,7 +4,7 @@ use super::{
     args::{BackupFilter, ChosenRepository, IdentityArgs, RepositoryArgs, join_names, spool_dir},
     events::Show,
     history::proof::print_history,
-    list::{unreadable_failure, warn_vanished},
+    list::{unreadable_failure, warn_unauthenticated},
 };
 use crate::{
     context::{CommandContext, block_on},
@@ -98,6 +98,8 @@ struct VerdictJson<'a> {
     /// `verified`, `whole` (of --quick: all objects are there, and nothing was read), `damaged`, `unknown` (it could not be
     /// found out), or `gone` (removed meanwhile).
     result: &'static str,
+    /// Null without a key.
+    authenticated: Option<bool>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     findings: Vec<String>,
     #[serde(flatten)]
@@ -117,7 +119,14 @@ impl<'a> VerdictJson<'a> {
             BackupVerdict::Verified(Some(found)) => ObjectsJson::new(&found.report),
             _ => None,
         };
-        Self { cluster: &backup.manifest.cluster, name: backup.id(), result, findings, objects }
+        Self {
+            cluster: &backup.manifest.cluster,
+            name: backup.id(),
+            result,
+            authenticated: backup.authenticity.is_authenticated(),
+            findings,
+            objects,
+        }
     }
 }
 
@@ -147,7 +156,7 @@ impl VerifyArgs {
         let objects = self.encryption.load()?.map_or(ObjectScope::IncludedKeys, ObjectScope::Keys);
         let interrupt = Interrupt::watch()?;
         block_on(async {
-            let repository = Repository::open(place.store.clone()).await?;
+            let repository = place.open(&self.identities).await?;
             let clusters = self.filter.clusters(&repository).await?;
             let spool_dir = spool_dir(self.spool_dir.as_ref(), &self.repository)?;
             let mut totals =
@@ -222,7 +231,7 @@ impl VerifyArgs {
     ) -> Result<(), Failure> {
         let (cluster, plan) = (request.cluster, request.plan().await?);
         totals.add(unreadable_failure(&plan.listing));
-        warn_vanished(&plan.listing);
+        warn_unauthenticated(&plan.listing, "was not verified");
         for orphan in plan.listing.orphans.iter().filter(|it| plan.listing.is_latest_data(it)) {
             let id = orphan.id;
             warning!(
@@ -291,7 +300,14 @@ fn tell(context: &CommandContext, verdict: &VerdictJson<'_>) -> Result<(), Failu
     }
     output::print_result(&match context.format {
         Format::Json => output::to_json_line(verdict),
-        Format::Simple => format!("{}: {} of {}\n", verdict.result, verdict.name, verdict.cluster),
+        Format::Simple => {
+            let origin = match verdict.authenticated {
+                Some(true) => ", authenticated",
+                Some(false) => ", not authenticated",
+                None => "",
+            };
+            format!("{}: {} of {}{origin}\n", verdict.result, verdict.name, verdict.cluster)
+        }
         // A table for each: what takes hours is told as it is known.
         format => output::render_rows(
             format,

@@ -126,7 +126,11 @@ impl Backups {
                 let open = |each| StatusSource::configured(config, each, report_waiting());
                 named.map(open).map(StatusSource::without_etcd).collect()
             }
-            _ => vec![StatusSource::unconfigured(self.repository.place()?.store)],
+            _ => {
+                let place = self.repository.place()?;
+                let keys = place.tag_keys(&Default::default())?;
+                vec![StatusSource::unconfigured(place.store).with_keys(keys)]
+            }
         };
         let options = StatusOptions { clusters: vec![self.cluster.clone()], stale_after: None };
         Ok(read_status(sources, &options).await)

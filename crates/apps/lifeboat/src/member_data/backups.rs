@@ -15,7 +15,7 @@ use data_dir::BackupSupply;
 use jiff::Timestamp;
 use kube_encryption::{KeySamples, Keyring};
 use repository::{
-    ClusterName, Manifest, Repository,
+    ClusterName, Manifest,
     listing::{State, Target},
 };
 use snapshot::{DigestRule, Snapshot, Verified};
@@ -53,7 +53,7 @@ impl RepositoryBackups {
     ) -> Result<(Snapshot<Verified>, Manifest), Failure> {
         let place = self.repository.place()?;
         block_on(async {
-            let repository = Repository::open(place.store.clone()).await?;
+            let repository = place.open(&self.identities).await?;
             let cluster = one_cluster(&repository, self.cluster.as_ref()).await?;
             let manifest = repository
                 .backups_near(&cluster, wanted, Timestamp::now())
@@ -83,7 +83,7 @@ impl RepositoryBackups {
 impl BackupSupply for RepositoryBackups {
     fn list(&self, up_to: Revision) -> Result<Vec<String>, String> {
         let listing = block_on(async {
-            let repository = self.repository.open().await?;
+            let repository = self.repository.place()?.open(&self.identities).await?;
             Ok(repository.backups(&one_cluster(&repository, self.cluster.as_ref()).await?).await?)
         });
         let sound = listing
@@ -108,7 +108,7 @@ impl BackupSupply for RepositoryBackups {
         let warn = |reason| stderr_line!("note: {reason}");
         let found = block_on(async {
             let place = self.repository.place()?;
-            let repository = Repository::open(place.store.clone()).await?;
+            let repository = place.open(&self.identities).await?;
             let cluster = one_cluster(&repository, self.cluster.as_ref()).await?;
             let identities = place.configured_identities(&self.identities)?;
             Ok(find_included_keys((&repository, &cluster), None, &identities, samples, &warn).await)

@@ -19,7 +19,7 @@ use data_dir::{
 };
 use history::{HistoryAccess, RestorePoint};
 use jiff::Timestamp;
-use repository::{Repository, listing::Target};
+use repository::listing::Target;
 use snapshot::{DigestRule, Snapshot, Verified};
 use std::{
     ffi::OsString,
@@ -158,7 +158,7 @@ impl LogArgs {
             ));
         }
         let place = self.repository.repository.place()?;
-        let repository = Repository::open(place.store.clone()).await?;
+        let repository = place.open(&self.repository.identities).await?;
         let access = HistoryAccess {
             cluster: one_cluster(&repository, self.repository.cluster.as_ref()).await?,
             repository,

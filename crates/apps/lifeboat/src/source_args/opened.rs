@@ -11,7 +11,7 @@ use data_dir::StoppedMember;
 use history::RestorePoint;
 use inspect::Inspector;
 use kube_encryption::Keyring;
-use repository::{ClusterName, Repository};
+use repository::ClusterName;
 use snapshot::DigestRule;
 use source::{Elsewhere, LineChoice, LiveState, PointCache, ReadOptions, ResolvedPoint, Source};
 use std::{
@@ -51,7 +51,7 @@ impl OpenedSource {
         at: RestorePoint,
         spool_dir: PathBuf,
     ) -> Result<Self, Failure> {
-        let identities = place.identities_to_find(identity_args, &at)?;
+        let identities = identity_args.read()?;
         let location = Location::Repository(Box::new(place), cluster, identity_args.clone());
         Ok(Self::new(location, identities, at, spool_dir))
     }
@@ -135,15 +135,7 @@ impl OpenedSource {
         etcd_prefix: Option<String>,
     ) -> Result<Inspector, Failure> {
         let Self { location, identities, spool_dir, keyring, .. } = self;
-        let identities = match &location {
-            // A file that was passed must be readable, even if this point does not need it.
-            Location::Repository(.., args)
-                if identities.is_empty() && !args.identities.is_empty() =>
-            {
-                args.read()?
-            }
-            _ => identities,
-        };
+
         let (source, configured) = location.open(Watcher::none).await?;
         let identities =
             LazyLock::new(move || match configured.filter(|_| identities.is_empty()) {
@@ -182,7 +174,7 @@ impl Location {
     ) -> Result<(Source, Option<(Box<ChosenRepository>, IdentityArgs)>), Failure> {
         Ok(match self {
             Self::Repository(place, cluster, identity_args) => {
-                let repository = Repository::open(place.store.clone()).await?;
+                let repository = place.open(&identity_args).await?;
                 let cluster = one_cluster(&repository, cluster.as_ref()).await?;
                 (Source::Repository(repository, cluster), Some((place, identity_args)))
             }

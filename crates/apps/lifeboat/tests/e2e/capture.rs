@@ -1,5 +1,6 @@
 //! `history capture` beside real clusters.
 
+mod authentication;
 mod copies;
 mod encrypted;
 mod faults;

@@ -102,8 +102,8 @@ pub struct StoreEncryption {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(min = 1), inner(regex(pattern = r"^age1[a-z0-9]{20,}$")))]
     pub recipients: Vec<String>,
-    /// Private keys. If `recipients` is set, only restores require them, and the `Decryptable`
-    /// condition reports whether one matches.
+    /// Private keys, which also authenticate the backups. If `recipients` is set, only restores
+    /// require them, and the `Decryptable` condition reports whether one matches.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub identities: Option<SecretKey>,
 }
@@ -124,6 +124,10 @@ pub struct BackupStoreStatus {
     /// `lifeboat.dev/forget-repository` annotation to this ID.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub repository_id: Option<String>,
+    /// Clusters that have had authenticated backups in this repository. Their other backups are
+    /// set aside, even if all authenticated ones are deleted.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub authenticated_clusters: Vec<String>,
     /// Object generation that this status describes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,

@@ -133,7 +133,7 @@ impl RepositoryAttempt<'_> {
         if KnownRepository::recorded_in(&store).is_none() {
             context.store_rechecks.request_check(&namespace, &spec.store_name);
         }
-        let resolved = secrets::resolve_store_spec(context, &namespace, &store.spec).await?;
+        let resolved = secrets::resolve_store_object(context, &store).await?;
         Ok(resolved.store.url().to_owned())
     }
 

@@ -198,7 +198,7 @@ async fn delete_backup(
     let id = status.backup.as_deref().map(parse_backup_id).transpose()?;
     let store = &backup.spec_in_force().store_name;
     let resolved = secrets::resolve_store(context, &namespace, store).await?;
-    let repository = match Repository::open(resolved.store.clone()).await {
+    let repository = match resolved.open_repository().await {
         Ok(repository) => repository,
         Err(RepositoryError::NotARepository { .. }) => return Ok(None),
         Err(error) => return Err(Failure::caused_by(&error)),

@@ -248,7 +248,7 @@ impl BackupTask {
         store: &BackupStore,
     ) -> Result<Self, Failure> {
         let namespace = store.namespace().unwrap_or_default();
-        let resolved = secrets::resolve_store_spec(context, &namespace, &store.spec).await?;
+        let resolved = secrets::resolve_store_object(context, store).await?;
         let reached = cluster::resolve_cluster(context, &namespace, &spec.cluster).await?;
         let job = Job {
             cluster,

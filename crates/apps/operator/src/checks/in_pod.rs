@@ -117,7 +117,8 @@ impl CheckRequest {
         let opened = self.store.open_store(files);
         let (store, identities) = opened
             .map_err(|error| Failure::of_setting("cannot open the store", &error, error.help()))?;
-        Ok((known::open_repository(self.repository.as_ref(), store).await?, identities))
+        let repository = known::open_repository(self.repository.as_ref(), store).await?;
+        Ok((repository.with_identities(&identities), identities))
     }
 }
 

@@ -158,7 +158,10 @@ impl CheckJob<'_> {
             job: name.to_owned(),
             cluster: parse_cluster_name(schedule)?,
             at: spec.at,
-            store: files.mount_store(&store.spec),
+            store: files.mount_store(
+                &store.spec,
+                store.requires_tags(&schedule.spec.template.spec.cluster.name),
+            ),
             repository: KnownRepository::recorded_in(store),
             keys_kept_elsewhere: Some(schedule.spec.keys_kept_elsewhere),
         };

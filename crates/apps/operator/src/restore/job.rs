@@ -12,9 +12,7 @@ use super::{
     verify::planned_cluster,
 };
 use crate::{
-    api::{
-        BackupStoreSpec, BumpRevision, EtcdRestore, EtcdRestoreStatus, JobOptions, RestorePhase,
-    },
+    api::{BackupStore, BumpRevision, EtcdRestore, EtcdRestoreStatus, JobOptions, RestorePhase},
     job::{build_job, build_pod},
     mounts::PodMounts,
     security::PodSecurity,
@@ -66,7 +64,7 @@ pub(super) struct RestoreJobBuilder<'a> {
     /// The layout of the StatefulSet, if that is the target.
     pub(super) layout: Option<&'a StatefulSetLayout<'a>>,
     /// The BackupStore, if the source is in one.
-    pub(super) store: Option<&'a BackupStoreSpec>,
+    pub(super) store: Option<&'a BackupStore>,
     /// The operator's image.
     pub(super) image: &'a str,
     /// The observed state.
@@ -213,7 +211,9 @@ impl RestoreJobBuilder<'_> {
                 credentials.map(|from| secrets.mount_secret("credentials", &from.secret_name));
             return Ok(StoreAccess { url, credentials, ..StoreAccess::default() });
         }
-        Ok(secrets.mount_store(self.store.ok_or("the BackupStore no longer exists")?))
+        let store = self.store.ok_or("the BackupStore no longer exists")?;
+        let requires_tags = source.store.is_some_and(|point| store.requires_tags(&point.cluster));
+        Ok(secrets.mount_store(&store.spec, requires_tags))
     }
 
     fn data_to_build(&self) -> Result<DataToBuild, String> {
@@ -272,7 +272,7 @@ mod tests {
         let (restore, set) = (samples::building_restore(), samples::stateful_set());
         let target = samples::target_spec();
         let layout = StatefulSetLayout::read(&set, &target, 3).unwrap();
-        let store = samples::store_spec();
+        let store = BackupStore::new("s3", samples::store_spec());
         let status = restore.status.as_ref().unwrap();
         let writer = RestoreJobBuilder {
             restore: &restore,

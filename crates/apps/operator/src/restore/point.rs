@@ -20,7 +20,7 @@ use codec::CodecError;
 use history::{ChosenPoint, HistoryError, RestorePoint};
 use jiff::Timestamp;
 use kube::ResourceExt;
-use repository::{Manifest, Repository, RepositoryError, lineage::SeveralLines};
+use repository::{Manifest, RepositoryError, lineage::SeveralLines, listing::FindError};
 use source::{LineChoice, LiveState, Notices, ReadOptions, RepositoryPoint};
 use std::sync::mpsc;
 use units::Revision;
@@ -49,9 +49,8 @@ pub(super) async fn resolve_point(
     let selection = select_store(&namespace, &asked.name, &asked.cluster);
     let place = secrets::resolve_store_with_keys(context, &namespace, &asked.name).await?;
     let cluster = asked.cluster.parse().map_err(|error| refuse_field("cluster", &error))?;
-    let repository =
-        Repository::open(place.store).await.map_err(|error| Failure::caused_by(&error))?;
-    let identities = || place.identities;
+    let repository = place.open_repository().await.map_err(|error| Failure::caused_by(&error))?;
+    let identities = place.identities;
     let choosing = RepositoryPoint::choose(repository, cluster, &at, identities, &options);
     let mut point = choosing.await.map_err(|error| classify_error(&error, &selection))?;
     if let Some(several) = &point.outage
@@ -171,6 +170,9 @@ fn classify_error(error: &HistoryError, selection: &Selection) -> SourceError {
         HistoryError::SeveralLines(lines) => {
             let remedy = "set spec.source.store.at to one of these points";
             return SourceError::Temporary(Failure::settings(lines.summarize(), remedy));
+        }
+        HistoryError::Find(FindError::Unauthenticated(_)) => {
+            return Failure::caused_by(error).into();
         }
         HistoryError::Find(_) => "lifeboat list",
         HistoryError::NoHistory { .. }

@@ -124,8 +124,7 @@ impl ScheduleActions<'_> {
         let ResolvedCluster { connector, endpoints } = cluster;
         // A backup can have started before the time in its name.
         let since = last.started() - NAME_DELAY_MAX;
-        let found =
-            backup::has_backup_since(connector, endpoints, repository.store(), &name, since);
+        let found = backup::has_backup_since(connector, endpoints, &repository, &name, since);
         Some(found.await != Some(true))
     }
 }

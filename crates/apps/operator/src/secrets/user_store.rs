@@ -46,7 +46,9 @@ impl UserStore {
         client: &Client,
         while_waiting: WhileWaiting,
     ) -> Result<RepositoryAccess, Failure> {
-        let mut spec = self.read_spec(client).await?;
+        let found = self.read_store(client).await?;
+        let tag_keys = super::make_tag_keys(&found, &Identities::none());
+        let mut spec = found.spec;
         if self.endpoint.is_some() {
             spec.options.remove("endpoint");
         }
@@ -76,22 +78,22 @@ impl UserStore {
         let bandwidth = spec.bandwidth_limit.as_deref().map(parse_bandwidth).transpose()?;
         // Without recipients, a command that writes reads the private keys.
         let keys = spec.encryption.as_ref().map_or(&[][..], |keys| &keys.recipients);
-        Ok(describe_access(store, &spec, super::parse_recipients(keys)?, bandwidth))
+        Ok(describe_access(store, &spec, (super::parse_recipients(keys)?, tag_keys), bandwidth))
     }
 
     /// Reads its private keys, if it names any.
     pub async fn read_identities(&self, client: &Client) -> Result<Identities, Failure> {
-        let spec = self.read_spec(client).await?;
+        let spec = self.read_store(client).await?.spec;
         let Some(from) = spec.encryption.and_then(|encryption| encryption.identities) else {
             return Ok(Identities::none());
         };
         parse_identities(&self.read_secret(client, &from.secret_name).await?, &from)
     }
 
-    async fn read_spec(&self, client: &Client) -> Result<BackupStoreSpec, Failure> {
+    async fn read_store(&self, client: &Client) -> Result<BackupStore, Failure> {
         let stores: Api<BackupStore> = Api::namespaced(client.clone(), &self.namespace);
         match stores.get(&self.name).await {
-            Ok(store) => Ok(store.spec),
+            Ok(store) => Ok(store),
             // A cluster without the CRDs responds with the same code.
             Err(kube::Error::Api(status)) if status.code == 404 => Err(Failure::settings(
                 "it does not exist",

@@ -100,6 +100,19 @@ impl KnownRepository {
     }
 }
 
+impl BackupStore {
+    /// The clusters that have had authenticated backups in its known repository.
+    pub(crate) fn list_authenticated(&self) -> &[String] {
+        let status = self.status.as_ref().filter(|_| KnownRepository::recorded_in(self).is_some());
+        status.map_or(&[], |status| &status.authenticated_clusters)
+    }
+
+    /// Whether the cluster is one of them.
+    pub(crate) fn requires_tags(&self, cluster: &str) -> bool {
+        self.list_authenticated().iter().any(|name| name == cluster)
+    }
+}
+
 /// Opens the repository of the BackupStore of that name, if it is still the same.
 pub(crate) async fn open_store_repository(
     context: &OperatorContext,
@@ -107,8 +120,10 @@ pub(crate) async fn open_store_repository(
     store: &str,
 ) -> Result<Repository, Failure> {
     let store = secrets::get_store(context, namespace, store).await?;
-    let resolved = secrets::resolve_store_spec(context, namespace, &store.spec).await?;
-    open_repository(KnownRepository::recorded_in(&store).as_ref(), resolved.store).await
+    let resolved = secrets::resolve_store_object(context, &store).await?;
+    let known = KnownRepository::recorded_in(&store);
+    let repository = open_repository(known.as_ref(), resolved.store).await?;
+    Ok(repository.with_keys(&resolved.encoding.tag_keys))
 }
 
 /// Opens the repository of a BackupStore. Returns `None` if its first backup has yet to create it.
@@ -116,12 +131,11 @@ pub(crate) async fn find_repository(
     context: &OperatorContext,
     store: &BackupStore,
 ) -> Result<Option<Repository>, Failure> {
-    let namespace = store.namespace().unwrap_or_default();
-    let resolved = secrets::resolve_store_spec(context, &namespace, &store.spec).await?;
+    let resolved = secrets::resolve_store_object(context, store).await?;
     if let Some(known) = KnownRepository::recorded_in(store) {
-        return known.open(resolved.store).await.map(Some);
+        return Ok(Some(known.open(resolved.store).await?.with_keys(&resolved.encoding.tag_keys)));
     }
-    match Repository::open(resolved.store).await {
+    match resolved.open_repository().await {
         // With a view, a versioned bucket still has a deleted repository.
         Err(RepositoryError::NotARepository { view: None, .. }) => Ok(None),
         opened => opened.map(Some).map_err(|error| Failure::caused_by(&error)),

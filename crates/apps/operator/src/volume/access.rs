@@ -8,7 +8,7 @@ use crate::{
     secrets::{SecretContent, StoreBuilder},
 };
 use advice::Explain;
-use codec::Identities;
+use codec::{Identities, TagPolicy};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::BTreeMap,
@@ -35,6 +35,9 @@ pub struct StoreAccess {
     /// The file with the private keys that decrypt backups.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub identities: Option<PathBuf>,
+    /// Whether the BackupStore has recorded that the cluster's backups are authenticated.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub requires_tags: bool,
 }
 
 impl StoreAccess {
@@ -60,6 +63,9 @@ impl StoreAccess {
                     in_objects(&error.advice()),
                 )
             })?;
+        }
+        if self.requires_tags {
+            identities.set_tag_policy(TagPolicy::Require);
         }
         Ok((store.open()?, identities))
     }

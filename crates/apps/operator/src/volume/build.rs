@@ -188,9 +188,14 @@ impl DataToBuild {
                     live: None,
                     elsewhere: source::Elsewhere::default(),
                 };
-                let (repository, keys) = (Repository::open(store).await?, || identities.clone());
-                let point =
-                    RepositoryPoint::choose(repository, cluster.clone(), at, keys, &options);
+                let repository = Repository::open(store).await?;
+                let point = RepositoryPoint::choose(
+                    repository,
+                    cluster.clone(),
+                    at,
+                    identities.clone(),
+                    &options,
+                );
                 ResolvedPoint::Repository(Box::new(point.await.map_err(SourceError::from)?))
             }
             (None, Some(path)) => ResolvedPoint::Plain(Box::new(PlainSnapshot {

@@ -54,7 +54,7 @@ pub(super) async fn read_data(scope: &Scope) -> Result<ClusterData, Problem> {
     let (repository, cluster) = (scope.open_repository().await?, &scope.cluster);
     let facts = read_facts(&repository, cluster).await?;
     let source = &scope.repository().source;
-    if facts.listing.backups.is_empty()
+    if facts.listing.list_all().next().is_none()
         && !source.expects(cluster)
         && !repository.clusters().await?.contains(cluster)
     {
@@ -206,6 +206,10 @@ fn describe_counts(
 
 fn render_backups(scope: &Scope, data: &ClusterData, window: Window) -> Result<Markup, Problem> {
     let mut backups: Vec<_> = data.listing.between(Some(window.from), Some(window.to)).collect();
+    let set_aside = data.listing.unauthenticated.iter();
+    backups.extend(
+        set_aside.filter(|backup| (window.from..window.to).contains(&backup.manifest.started)),
+    );
     backups.sort_by_key(|backup| Reverse(backup.manifest.started));
     let pager = Pager::new(&scope.url, BACKUPS_PER_PAGE)?;
     let headers = ["Started", "State", "#Revision", "#Keys", "#Size", "#Stored", "Last verified"];
@@ -245,6 +249,11 @@ fn render_backup(scope: &Scope, backup: &ListedBackup) -> Markup {
             }
             td {
                 (ui::badge(tone, state))
+                @match backup.authenticity.is_authenticated() {
+                    Some(true) => { " " (ui::badge(Tone::Good, "Authenticated")) }
+                    Some(false) => { " " (ui::badge(Tone::Warning, "Not authenticated")) }
+                    None => {}
+                }
                 @for pin in &backup.pins {
                     " " (ui::badge(Tone::Neutral, format!("Pinned: {pin}")))
                 }

@@ -120,12 +120,12 @@ pub(super) async fn count_in_window(
     window: Window,
     bytes_max: u64,
 ) -> Result<HistoryCounts, Problem> {
-    let access = HistoryAccess {
-        repository: data.repository.clone(),
-        cluster: scope.cluster.clone(),
-        identities: scope.repository().identities.clone(),
-        spool_dir: scope.console.options.spool_dir.clone(),
-    };
+    let access = HistoryAccess::new(
+        data.repository.clone(),
+        scope.cluster.clone(),
+        scope.repository().identities.clone(),
+        scope.console.options.spool_dir.clone(),
+    );
     let mut counts = HistoryCounts::default();
     let mut stretches = data.catalog.stretches(&data.listing);
     stretches.retain(|it| window.overlaps(it.bases[0].manifest.started, it.until()));

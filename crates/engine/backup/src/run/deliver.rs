@@ -18,7 +18,8 @@ use codec::{CodecError, DigestedRead, ObjectEnds, PendingUpload};
 use etcd_live::{Connection, Endpoint, one_line};
 use futures::future::{Either, select};
 use repository::{
-    BackupId, Manifest,
+    BackupId, Manifest, RepositoryError,
+    authentication::Authenticity,
     history::HistoryPosition,
     layout::object_path,
     lease::{LeaseError, this_host},
@@ -107,10 +108,15 @@ impl Delivery<'_, '_> {
             }
         }
         manifest.history = self.find_history_position(&manifest).await;
-        self.link_to_previous(&mut manifest).await;
+        self.link_to_previous(&mut manifest).await?;
         super::rotation::record_key_order(self.way, &mut manifest).await;
         self.register(&manifest).await;
+        let repository = &self.writer.repository;
+        manifest.tag(&repository.cluster_keys(&manifest.cluster));
         self.commit(&manifest).await?;
+        if !manifest.tags.is_empty() {
+            repository.keys().record_tags(manifest.cluster.as_str(), true);
+        }
         Ok(manifest)
     }
 
@@ -292,6 +298,7 @@ impl Delivery<'_, '_> {
             encryption: Encryption::of(&target.encoding),
             key_order: Vec::new(),
             verification,
+            tags: Vec::new(),
         }
     }
 
@@ -339,13 +346,14 @@ impl Delivery<'_, '_> {
     }
 
     /// Records the previous backup, and how this one relates to it.
-    async fn link_to_previous(&self, manifest: &mut Manifest) {
+    async fn link_to_previous(&self, manifest: &mut Manifest) -> Result<(), TargetError> {
         let TargetWriter { repository, lease, .. } = self.writer;
         manifest.previous = lease.last_backup().await;
         let (mut previous, mut same_hash) = (None, None);
         if let Some(id) = manifest.previous {
             previous = self.read_manifest(id).await;
         }
+        let previous = Box::pin(self.authenticate_previous(manifest, previous)).await?;
         if let Some(previous) = &previous {
             same_hash = self.compare_data(manifest, previous).await;
         }
@@ -354,6 +362,51 @@ impl Delivery<'_, '_> {
             manifest.conflicts_with = Box::pin(self.find_lost_conflict(manifest, previous)).await;
         }
         Box::pin(repository.record_lineage(manifest, previous.as_deref(), same_hash)).await;
+        Ok(())
+    }
+
+    /// Returns the backup that this one follows. A tag covers the lineage that a manifest inherits,
+    /// so that must be an authenticated one. The first tagged backup adopts the earlier data.
+    async fn authenticate_previous(
+        &self,
+        manifest: &mut Manifest,
+        claimed: Option<Box<Manifest>>,
+    ) -> Result<Option<Box<Manifest>>, TargetError> {
+        let TargetWriter { repository, index, .. } = self.writer;
+        let keys = repository.cluster_keys(&manifest.cluster);
+        if keys.is_empty() {
+            if claimed.as_ref().is_some_and(|previous| !previous.tags.is_empty()) {
+                self.way.watcher.tell(Event::NotTagged { repository: *index });
+            }
+            return Ok(claimed);
+        }
+        let is_tagged = |previous: &Manifest| {
+            Authenticity::of_manifest(previous, &keys) == Authenticity::Tagged
+        };
+        if claimed.as_deref().is_some_and(is_tagged) {
+            return Ok(claimed);
+        }
+        // Credentials that allow only writing must not prevent a backup.
+        let Ok(listing) = repository.backups_by_index(&manifest.cluster).await else {
+            return Ok(None);
+        };
+        match repository.adopt_earlier_data(&listing).await {
+            Ok(Some(adoption)) => {
+                let backups = adoption.backups.len();
+                self.way.watcher.tell(Event::Adopted { repository: *index, backups });
+            }
+            Ok(None) => {}
+            // `status` then reports the earlier data, which the user can still accept.
+            Err(RepositoryError::Store(error)) if error.is_denied() => {}
+            Err(error) => return Err(error.into()),
+        }
+        if listing.unauthenticated.iter().any(|backup| Some(backup.id()) == manifest.previous) {
+            let own = listing.backups.iter().map(|backup| &backup.manifest);
+            let last = own.filter(|own| own.superseded.is_none()).max_by_key(|own| own.position());
+            manifest.previous = last.map(|last| last.id);
+        }
+        let previous = manifest.previous.and_then(|id| listing.get(id));
+        Ok(previous.map(|backup| Box::new(backup.manifest.clone())))
     }
 
     async fn read_manifest(&self, id: BackupId) -> Option<Box<Manifest>> {

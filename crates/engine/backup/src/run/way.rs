@@ -194,6 +194,9 @@ impl<'j> TargetRun<'_, 'j> {
     /// Takes the right to write, and a name.
     async fn begin(&self) -> Result<TargetWriter<'j>, TargetError> {
         let (index, target) = (self.index, self.target);
+        if target.encoding.tag_keys.lacks_writer_key(self.job.cluster.as_str()) {
+            return Err(TargetError::NoWriterKey { cluster: self.job.cluster.clone() });
+        }
         let repository = self.open().await?;
         refuse_to_expose(&self.job.cluster, target).await?;
         super::refuse_replaced_keys(&self.job.cluster, target, &self.job.options).await?;
@@ -207,7 +210,7 @@ impl<'j> TargetRun<'_, 'j> {
         let wanted = self.start.settle(self.job, self.watcher).await;
         let mut begun = self.with_room(async || Ok(lease.begin(self.run_of(wanted)).await?)).await;
         if let Err(TargetError::Lease(LeaseError::Done { slot, .. })) = begun
-            && !slot::is_satisfied(self.job, &target.store, slot).await
+            && !slot::is_satisfied(self.job, &repository, slot).await
         {
             begun = lease.begin_again(self.run_of(wanted)).await.map_err(TargetError::from);
         }
@@ -234,6 +237,7 @@ impl<'j> TargetRun<'_, 'j> {
         let known = known_repositories.get(&self.target.name).map(String::as_str);
         let store = self.target.store.clone();
         let repository = Repository::open_or_create_unless_known(store, clock.now(), known).await?;
+        let repository = repository.with_keys(&self.target.encoding.tag_keys);
         self.watcher.tell(Event::Opened {
             repository: self.index,
             id: repository.id().to_owned(),
@@ -295,7 +299,7 @@ impl<'j> TargetRun<'_, 'j> {
 
     async fn prune(&self, policy: &Policy) -> Result<PruneReport, PruneError> {
         let (cluster, now) = (&self.job.cluster, self.job.options.clock.now());
-        let repository = Repository::open(self.target.store.clone()).await?;
+        let repository = self.target.open_repository().await?;
         let recipients = vec![self.target.encoding.recipients.keys()];
         let options = PruneOptions { recipients, ..PruneOptions::default() };
         let plan = PrunePlan::new(&repository, cluster, policy, now, options).await?;

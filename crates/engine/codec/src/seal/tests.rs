@@ -39,14 +39,18 @@ fn each_of_several_recipients_can_read() {
         let content = vec![7; bytes];
         let stored = sealed(&content, &recipients);
         assert!(opened(&stored, &identities()).unwrap() == content);
-        assert!(opened(&stored, &Identities { keys: vec![other.clone()] }).unwrap() == content);
+        assert!(
+            opened(&stored, &Identities { keys: vec![other.clone()], ..Identities::none() })
+                .unwrap()
+                == content
+        );
     }
 }
 
 #[test]
 fn another_key_and_no_key_are_told_apart_from_damage() {
     let stored = sealed(b"content", &PUBLIC.parse().unwrap());
-    let other = Identities { keys: vec![x25519::Identity::generate()] };
+    let other = Identities { keys: vec![x25519::Identity::generate()], ..Identities::none() };
     assert!(matches!(opened(&stored, &other), Err(SealError::NotForUs)));
     assert!(matches!(opened(&stored, &Identities::none()), Err(SealError::NoIdentity)));
     assert!(matches!(opened(b"hello", &other), Err(SealError::NotAge)));

@@ -157,11 +157,11 @@ impl CaptureJob {
     }
 
     pub(super) fn access(&self, repository: Repository) -> HistoryAccess {
-        HistoryAccess {
-            repository,
-            cluster: self.cluster.clone(),
-            identities: self.identities.clone(),
-            spool_dir: self.backup_options.spool_dir.clone(),
-        }
+        HistoryAccess::new(
+            repository.with_keys(&self.target.encoding.tag_keys),
+            self.cluster.clone(),
+            self.identities.clone(),
+            self.backup_options.spool_dir.clone(),
+        )
     }
 }

@@ -360,10 +360,14 @@ impl<'r> Recorder<'r> {
             let recipients = &capture.job.target.encoding.recipients;
             // If that fails, so does the block's own key exchange, which reports why.
             let recipients = recipients.share_key().unwrap_or_else(|_| recipients.clone());
-            Encoding { level: JOURNAL_LEVEL, recipients, bandwidth: None }
+            let tag_keys = capture.job.target.encoding.tag_keys.clone();
+            Encoding { level: JOURNAL_LEVEL, recipients, tag_keys, bandwidth: None }
         });
         let encoding = encoding.clone();
-        let append = move || newest.seal(&encoding).map(|block| spool.append_to_journal(&block));
+        let cluster = capture.job.cluster.clone();
+        let newest = newest.of_cluster(self.recording.cluster_id);
+        let append =
+            move || newest.seal(&cluster, &encoding).map(|block| spool.append_to_journal(&block));
         Ok(if is_small { append() } else { run_blocking(append).await }?)
     }
 
@@ -385,8 +389,11 @@ impl<'r> Recorder<'r> {
     async fn spool(&mut self, drafts: Vec<BlockDraft>) -> Result<(), HistoryError> {
         let capture = self.recording.capture;
         let (spool, encoding) = (capture.spool.clone(), capture.job.target.encoding.clone());
+        let cluster = capture.job.cluster.clone();
+        let id = self.recording.cluster_id;
         run_blocking(move || {
-            let blocks = drafts.into_iter().map(|draft| draft.seal(&encoding));
+            let blocks =
+                drafts.into_iter().map(|draft| draft.of_cluster(id).seal(&cluster, &encoding));
             blocks.collect::<Result<_, _>>().map(|blocks| spool.add(blocks))
         })
         .await?;

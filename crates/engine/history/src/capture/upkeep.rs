@@ -15,11 +15,12 @@ use futures::{FutureExt, future::select};
 use jiff::Timestamp;
 use repository::{
     BackupId, RepositoryError,
+    authentication::Authenticity,
     history::{
         HistoryCatalog, HistoryStatus, HistorySurvey, HistorySurveyor, RevisionRange, SegmentName,
         SurveyDetail, TimelineHistory, TimelineStart,
     },
-    listing::Listing,
+    listing::{ListedBackup, Listing},
 };
 use std::{collections::BTreeSet, pin::pin, time::Duration};
 use stores::ObjectLock;
@@ -47,6 +48,7 @@ enum BaseNeed {
     Token,
     Cluster,
     Keys,
+    Tags,
     Resumed,
     Foreign,
     Age,
@@ -61,6 +63,7 @@ impl BaseNeed {
             Self::Token => "the server token has changed",
             Self::Cluster => "the members or the etcd version have changed",
             Self::Keys => "the previous base is encrypted to different recipients",
+            Self::Tags => "the previous base is not authenticated",
             Self::Resumed => {
                 "the cluster returned to this timeline after a backup of another timeline"
             }
@@ -364,6 +367,7 @@ impl<'c> Recording<'c> {
         let Some(base) = timeline.bases(listing).pop().map(|base| &base.manifest) else {
             return Some(BaseNeed::First);
         };
+        let is_unchecked = |backup: &ListedBackup| backup.authenticity == Authenticity::Unchecked;
         let unbroken_since = timeline.runs().last().map_or(Revision::UNSET, |run| run.after);
         let age =
             Duration::try_from(Timestamp::now().duration_since(base.started)).unwrap_or_default();
@@ -380,6 +384,9 @@ impl<'c> Recording<'c> {
                 != BTreeSet::from_iter(self.capture.job.target.encoding.recipients.keys())
         {
             Some(BaseNeed::Keys)
+        } else if !listing.requires_tags && !listing.list_all().any(is_unchecked) {
+            // There is a key, and the first backup with it adopts the earlier data.
+            Some(BaseNeed::Tags)
         } else if listing.between(Some(base.started), Some(self.began)).any(|other| {
             other
                 .manifest

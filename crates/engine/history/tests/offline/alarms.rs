@@ -26,7 +26,7 @@ async fn an_alarm_ends_with_the_first_put_after_it_was_seen() {
     });
     draft.push(archive.watch[&deletion].clone(), time_of(deletion));
     let HistoryAccess { repository, cluster, .. } = &archive.access;
-    let block = draft.seal(&archive.target.encoding).unwrap();
+    let block = draft.seal(&archive.access.cluster, &archive.target.encoding).unwrap();
     repository.write_segment(cluster, &[block]).await.unwrap();
     let count_alarms = async |revision: i64| {
         archive.restore(&format!("revision:{revision}")).await.unwrap().survey().alarms.len()

@@ -21,7 +21,7 @@ impl Archive {
             BlockDraft::after(&repository.read_segment(cluster, empty).await.unwrap().0[0].index);
         draft.content.cluster_states.push(state);
         repository
-            .write_segment(cluster, &[draft.seal(&self.target.encoding).unwrap()])
+            .write_segment(cluster, &[draft.seal(cluster, &self.target.encoding).unwrap()])
             .await
             .unwrap();
     }

@@ -3,7 +3,7 @@
 //! `docs/internals/repository-format.md` has the diagram. A block depends on no other, so segments are merged by writing their blocks
 //! one after the other, and a segment that has lost its end is read up to there.
 
-use super::{RevisionRange, TimelineId};
+use super::{RevisionRange, TimelineId, tags::TAG_FIELD_BYTES};
 use crate::Manifest;
 use bytes::{Buf, BufMut, Bytes};
 use codec::{CodecError, Encoding, Identities, Recipients, decode_block, encode_block};
@@ -62,6 +62,29 @@ impl BlockIndex {
         }
     }
 
+    /// Bytes 16 to 67 of a block.
+    pub(super) fn encode_position(&self) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        bytes.put_u32(self.timeline.number);
+        bytes.put_i64(self.timeline.began.as_microsecond());
+        bytes.put_i64(self.after.0);
+        bytes.put_i64(self.until.as_microsecond());
+        bytes.put_i64(self.caught_up.as_microsecond());
+        bytes.put_u32(self.fingerprint);
+        bytes.put_u32(self.auth.fingerprint);
+        bytes.put_i64(self.auth.changed.as_microsecond());
+        bytes
+    }
+
+    /// The bytes from offset 76 to the payload: the number of revisions, and their times.
+    pub(super) fn encode_times(&self) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        // A block with more revisions exceeds its size limit, and is never stored.
+        bytes.put_u32(u32::try_from(self.times.len()).unwrap_or(u32::MAX));
+        self.times.iter().for_each(|time| bytes.put_i64(time.as_microsecond()));
+        bytes
+    }
+
     /// Each revision with its time.
     pub fn dated_revisions(&self) -> impl Iterator<Item = (Revision, Timestamp)> {
         (1..).zip(&self.times).map(|(count, time)| (self.after.saturating_add(count), *time))
@@ -117,19 +140,10 @@ impl Block {
                 reason: "the segment exceeds 1 GiB",
             })
         };
-        let mut head = Vec::new();
-        head.put_u32(index.timeline.number);
-        head.put_i64(index.timeline.began.as_microsecond());
-        head.put_i64(index.after.0);
-        head.put_i64(index.until.as_microsecond());
-        head.put_i64(index.caught_up.as_microsecond());
-        head.put_u32(index.fingerprint);
-        head.put_u32(index.auth.fingerprint);
-        head.put_i64(index.auth.changed.as_microsecond());
+        let mut head = index.encode_position();
         head.put_u32(sum_recipients(encoding.recipients.keys()));
         head.put_u32(narrow(content.len())?);
-        head.put_u32(narrow(index.times.len())?);
-        index.times.iter().for_each(|time| head.put_i64(time.as_microsecond()));
+        head.extend(index.encode_times());
 
         let length = FRAME_BYTES + head.len() + payload.len() + CHECKSUM_BYTES;
         let mut whole = Vec::with_capacity(length);
@@ -168,9 +182,10 @@ impl Block {
             && self.recipients_sum != sum_recipients(backup.expected_db().recipients)
     }
 
-    /// Whether both are the same but for their keys, as far as that can be told without any.
+    /// Whether both are the same but for their keys and tags, as far as that can be told without any.
     pub(super) fn is_copy_of(&self, other: &Self) -> bool {
-        (&self.index, self.content_bytes) == (&other.index, other.content_bytes)
+        self.index == other.index
+            && self.content_bytes.abs_diff(other.content_bytes).is_multiple_of(TAG_FIELD_BYTES)
     }
 
     /// The block as it is stored.

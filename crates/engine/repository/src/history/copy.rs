@@ -6,7 +6,7 @@
 use super::{
     HistoryCatalog, RevisionRange, SegmentName, TimelineHistory, TimelineId, VanishedSegments,
     Verdict,
-    rewrite::{RewriteError, reseal_blocks},
+    rewrite::{Resealer, RewriteError},
 };
 use crate::{
     ClusterName, Repository, RepositoryError,
@@ -157,6 +157,12 @@ impl HistoryCopy<'_> {
     ) -> Result<(), RewriteError> {
         let present: BTreeSet<_> =
             there.segments.iter().map(|segment| segment.name.span()).collect();
+        let resealer = match &self.options.storage {
+            CopyStorage::Anew { encoding, identities } => {
+                Some(Resealer::new(self.from, self.cluster, identities, encoding).await?)
+            }
+            CopyStorage::AsIs => None,
+        };
         let names = original.segments_along(revisions).map(|segment| segment.name);
         for name in names.filter(|name| name.from < self.until && !present.contains(&name.span())) {
             let (mut blocks, None) = self.from.read_segment(self.cluster, name).await? else {
@@ -164,9 +170,9 @@ impl HistoryCopy<'_> {
                 continue;
             };
             let mut bandwidth = self.options.bandwidth.as_ref();
-            if let CopyStorage::Anew { encoding, identities } = &self.options.storage {
-                blocks = reseal_blocks(name, &blocks, identities, encoding)?;
-                bandwidth = bandwidth.or(encoding.bandwidth.as_ref());
+            if let Some(resealer) = &resealer {
+                blocks = resealer.reseal(name, &blocks).await?;
+                bandwidth = bandwidth.or(resealer.encoding.bandwidth.as_ref());
             } else if is_secret
                 && blocks.iter().any(|block| {
                     !block.is_encrypted

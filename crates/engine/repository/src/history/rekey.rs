@@ -11,7 +11,7 @@
 
 use super::{
     Block, ListedSegment, SegmentName, VanishedSegments,
-    rewrite::{RewriteError, reseal_blocks},
+    rewrite::{Resealer, RewriteError},
 };
 use crate::{
     ClusterName, Repository, RepositoryError,
@@ -29,8 +29,7 @@ use stores::StoreError;
 pub struct HistoryRekey<'a> {
     repository: &'a Repository,
     cluster: &'a ClusterName,
-    identities: &'a Identities,
-    encoding: &'a Encoding,
+    resealer: Resealer<'a>,
     /// The twin of each segment that was read. One that has the new keys is its own.
     twins: BTreeMap<SegmentName, SegmentName>,
     report: RekeyedHistory,
@@ -58,8 +57,7 @@ impl<'a> HistoryRekey<'a> {
         let mut rekey = Self {
             repository,
             cluster,
-            identities,
-            encoding,
+            resealer: Resealer::new(repository, cluster, identities, encoding).await?,
             twins: BTreeMap::new(),
             report: RekeyedHistory::default(),
         };
@@ -135,7 +133,7 @@ impl<'a> HistoryRekey<'a> {
                 (blocks, None)
                     if blocks
                         .iter()
-                        .all(|block| block.is_sealed_for(&self.encoding.recipients)) =>
+                        .all(|block| block.is_sealed_for(&self.resealer.encoding.recipients)) =>
                 {
                     new.push((name, blocks));
                 }
@@ -145,7 +143,7 @@ impl<'a> HistoryRekey<'a> {
         let mut unopened = None;
         for (name, blocks) in &old {
             if find_twin(&new, blocks).is_none() {
-                match reseal_blocks(*name, blocks, self.identities, self.encoding) {
+                match self.resealer.reseal(*name, blocks).await {
                     Ok(blocks) => new.push((self.store_twin(&blocks).await?, blocks)),
                     // A run for yet other keys may have left it, beside one that can be opened.
                     Err(error) => unopened = Some(error),
@@ -154,7 +152,7 @@ impl<'a> HistoryRekey<'a> {
         }
         for (name, blocks) in &old {
             let Some(twin) = find_twin(&new, blocks) else {
-                return Err(unopened.expect("what was opened has a twin").into());
+                return Err(unopened.expect("what was opened has a twin"));
             };
             self.twins.insert(*name, twin);
         }
@@ -165,7 +163,7 @@ impl<'a> HistoryRekey<'a> {
     async fn store_twin(&self, blocks: &[Block]) -> Result<SegmentName, RewriteError> {
         let name = self
             .repository
-            .rewrite_segment(self.cluster, blocks, self.encoding.bandwidth.as_ref())
+            .rewrite_segment(self.cluster, blocks, self.resealer.encoding.bandwidth.as_ref())
             .await?;
         self.repository.prove_segment(self.cluster, name).await.map(|()| name)
     }

@@ -1,9 +1,9 @@
 //! What copying and rekeying share: a segment is written again, elsewhere or for other keys.
 
-use super::{Block, SegmentName};
+use super::{Block, BlockCheck, SegmentName, tag_content};
 use crate::{ClusterName, Repository, RepositoryError, lease::LeaseError};
 use advice::{Advice, Explain, FailureKind, advise};
-use codec::{Bandwidth, CodecError, Encoding, Identities};
+use codec::{Bandwidth, ClusterKeys, CodecError, Encoding, Identities};
 use stores::StoreError;
 
 /// Why history was not copied, or not encrypted anew. Nothing of it is lost.
@@ -74,35 +74,63 @@ impl SegmentName {
     }
 }
 
-/// Encrypts the blocks that a capture without a key has left in its spool.
+/// Encrypts and tags the blocks that a capture without a key has left in its spool.
 pub fn encrypt_plain_blocks(
+    cluster: &ClusterName,
     name: SegmentName,
     mut blocks: Vec<Block>,
     encoding: &Encoding,
 ) -> Result<Vec<Block>, CodecError> {
     for block in blocks.iter_mut().filter(|block| encoding.is_encrypted() && !block.is_encrypted) {
         let content = block.open(&format!("segment {name}"), &Identities::none())?;
-        *block = Block::seal(&block.index, &content, encoding)?;
+        let keys = encoding.tag_keys.for_cluster(cluster.as_str());
+        *block = Block::seal(&block.index, &tag_content(&block.index, &content, &keys), encoding)?;
     }
     Ok(blocks)
 }
 
-/// Encodes the blocks of a segment anew, but for those that have these recipients already.
-pub(super) fn reseal_blocks(
-    name: SegmentName,
-    blocks: &[Block],
-    identities: &Identities,
-    encoding: &Encoding,
-) -> Result<Vec<Block>, CodecError> {
-    let reseal = |block: &Block| match block.is_sealed_for(&encoding.recipients) {
-        true => Ok(block.clone()),
-        false => Block::seal(
-            &block.index,
-            &block.open(&format!("segment {name}"), identities)?,
-            encoding,
-        ),
-    };
-    blocks.iter().map(reseal).collect()
+/// Encodes the blocks of one cluster for other recipients.
+#[derive(Debug)]
+pub(super) struct Resealer<'a> {
+    identities: &'a Identities,
+    pub(super) encoding: &'a Encoding,
+    check: BlockCheck,
+    keys: ClusterKeys,
+}
+
+impl<'a> Resealer<'a> {
+    pub(super) async fn new(
+        source: &Repository,
+        cluster: &ClusterName,
+        identities: &'a Identities,
+        encoding: &'a Encoding,
+    ) -> Result<Self, RepositoryError> {
+        let source = source.clone().with_identities(identities);
+        let check = source.check_blocks(cluster).await?;
+        Ok(Self { identities, encoding, check, keys: source.keys_for_rewrite(cluster, encoding) })
+    }
+
+    /// Skips the blocks that have these recipients already. Only an authenticated block gets new
+    /// tags, so that a forgery stays one.
+    pub(super) async fn reseal(
+        &self,
+        name: SegmentName,
+        blocks: &[Block],
+    ) -> Result<Vec<Block>, RewriteError> {
+        let mut resealed = Vec::new();
+        for block in blocks {
+            if block.is_sealed_for(&self.encoding.recipients) {
+                resealed.push(block.clone());
+                continue;
+            }
+            let mut content = block.open(&format!("segment {name}"), self.identities)?;
+            if self.check.is_required() && self.check.accepts(block, Some(&content)).await? {
+                content = tag_content(&block.index, &content, &self.keys);
+            }
+            resealed.push(Block::seal(&block.index, &content, self.encoding)?);
+        }
+        Ok(resealed)
+    }
 }
 
 impl Repository {

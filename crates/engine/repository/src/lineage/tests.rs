@@ -24,6 +24,7 @@ fn list(manifests: &[Manifest], annotations: &Annotations) -> Listing {
         manifest: manifest.clone(),
         generation: 0,
         state: State::Whole,
+        authenticity: crate::authentication::Authenticity::Unchecked,
         is_damaged: false,
         pins: Vec::new(),
         last_check: None,
@@ -38,19 +39,12 @@ fn list(manifests: &[Manifest], annotations: &Annotations) -> Listing {
         &[&confirmed[..], &confirmed_alone, &lineage.restarts].concat(),
     );
     Listing {
-        cluster: "prod".parse().unwrap(),
         backups,
-        orphans: Vec::new(),
-        unreadable: Vec::new(),
-        pins: crate::keep::Pins::default(),
-        vanished: Vec::new(),
-        pruned: Vec::new(),
         began_anew: confirmed,
         confirmed_alone,
         rolled_back: annotations.rolled_back.clone(),
         lineage,
-        checks: Vec::new(),
-        highest_revision: units::Revision::UNSET,
+        ..Listing::empty("prod".parse().unwrap())
     }
 }
 

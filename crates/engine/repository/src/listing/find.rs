@@ -3,6 +3,7 @@
 use super::{FallenRevision, ListedBackup, Listing, OrphanFolder, State};
 use crate::{
     BackupId, ClusterName,
+    authentication::UnauthenticatedBackup,
     lineage::{Evidence, Losses, Observation, Relation, relate},
     retention::Soundness,
 };
@@ -85,6 +86,9 @@ pub enum FindError {
     /// Several have names that begin so.
     #[error("{name} is ambiguous; it matches {} backups of {cluster}: {}", ids.len(), format_items(ids))]
     Ambiguous { cluster: ClusterName, name: String, ids: Vec<BackupId> },
+    /// Only a backup that is set aside would do.
+    #[error(transparent)]
+    Unauthenticated(Box<UnauthenticatedBackup>),
     /// All are newer than what was asked for.
     #[error("every backup of {cluster} is newer than the requested point; the oldest is {oldest}")]
     AllNewer { cluster: ClusterName, oldest: BackupId },
@@ -92,7 +96,10 @@ pub enum FindError {
 
 impl Explain for FindError {
     fn kind(&self) -> FailureKind {
-        FailureKind::Failed
+        match self {
+            Self::Unauthenticated(backup) => backup.kind(),
+            _ => FailureKind::Failed,
+        }
     }
 
     fn advice(&self) -> Advice {
@@ -113,6 +120,7 @@ impl Explain for FindError {
                 "list the available backups" => ListBackups,
             ),
             Self::NoSuchName { .. } => advise!("list the available backups" => ListBackups),
+            Self::Unauthenticated(backup) => backup.advice(),
             Self::Ambiguous { .. } => advise!("specify more of the name"),
             Self::AllNewer { .. } => {
                 advise!("specify a later revision or time, or use another repository")
@@ -188,7 +196,23 @@ impl Listing {
         losses: &Losses,
         now: Timestamp,
     ) -> Result<FoundBackup<'_>, FindError> {
-        let mut found = self.find_backup(target, losses, now)?;
+        let mut found = self.find_backup(target, losses, now).map_err(|error| {
+            let is_meant = |backup: &&ListedBackup| match target {
+                Target::Name(name) => backup.pins.contains(name) || is_called(backup.id(), name),
+                _ => target.admits(backup),
+            };
+            match self.unauthenticated.iter().find(is_meant) {
+                Some(backup)
+                    if !matches!(
+                        error,
+                        FindError::Ambiguous { .. } | FindError::NoneFit { .. }
+                    ) =>
+                {
+                    FindError::Unauthenticated(Box::new(self.describe_unauthenticated(backup)))
+                }
+                _ => error,
+            }
+        })?;
         let loss = self.find_loss_for(losses, &found.backup.manifest, *target == Target::Newest);
         found.fallen = loss.or(found.fallen);
         Ok(found)
@@ -343,7 +367,7 @@ pub(super) fn is_called(id: BackupId, name: &str) -> bool {
 
 impl Target {
     /// Whether the backup is not beyond the revision or the time that is asked for.
-    pub(super) fn admits(&self, backup: &ListedBackup) -> bool {
+    pub(crate) fn admits(&self, backup: &ListedBackup) -> bool {
         match self {
             Self::Newest | Self::Name(_) => true,
             Self::Revision(revision) => backup.manifest.etcd.revision <= *revision,

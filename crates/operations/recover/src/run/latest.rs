@@ -75,7 +75,7 @@ async fn find_latest(access: &HistoryAccess) -> Result<ChosenBackup, HistoryErro
         elsewhere: source::Elsewhere::default(),
     };
     let at = RestorePoint::Latest;
-    let point = RepositoryPoint::choose(repository, cluster, &at, || identities, &options).await?;
+    let point = RepositoryPoint::choose(repository, cluster, &at, identities, &options).await?;
     Ok(ChosenBackup::of_point(&point))
 }
 

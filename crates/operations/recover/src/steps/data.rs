@@ -185,6 +185,12 @@ impl StepBuilder<'_> {
         words.push("--quiet".to_owned());
         // The run has already reported the losses and warnings (exit code 6) of this very point.
         words.push("--accept-loss".to_owned());
+        // The stored objects can have changed since the plan, so the host repeats its check.
+        if plan.backup.is_authenticated {
+            words.insert(0, "LIFEBOAT_REQUIRE_AUTHENTICATION=1".to_owned());
+        } else if pull.identity.is_some() {
+            words.push("--allow-unauthenticated".to_owned());
+        }
         let mut run = format!("{}\n{}\n", self.remove_partial_data(), self.make_parent_dirs());
         for name in &pull.variables {
             // `lifeboat` exports these variables at the top of the script that it sends.

@@ -51,12 +51,13 @@ impl LiveJobs {
         let settings = self.cluster(cluster)?.drill.clone().ok_or_else(|| unknown_name("drill"))?;
         let (place, keys_kept_elsewhere) =
             (self.place(name)?, Some(self.cluster(cluster)?.keys_kept_elsewhere));
-        let (store, identities) = (place.store.clone(), place.identities.clone());
+        let place = place.clone();
+        let identities = place.identities.clone();
         let (scratch_parent, logged) = (self.spool.clone(), cluster.clone());
         let (cluster, name) = (cluster.clone(), name.to_owned());
         let work = async move |mut stop: BoxFuture<'static, ()>| {
             let repository = tokio::select! {
-                opened = Repository::open(store) => opened.map_err(|error| Failure { reason: FailureReason::Store, ..Failure::from(&error) })?,
+                opened = place.open_repository() => opened.map_err(|error| Failure { reason: FailureReason::Store, ..Failure::from(&error) })?,
                 () = &mut stop => return Err(Failure::from(&backup::BackupError::Interrupted)),
             };
             let drill = Drill {

@@ -7,7 +7,7 @@ use crate::{
     source_args::query_live_state,
 };
 use history::{HistoryAccess, RestorePoint};
-use repository::{ClusterName, Repository, keep::PinName};
+use repository::{ClusterName, keep::PinName};
 use serde_json::json;
 use settings::Span;
 
@@ -54,17 +54,17 @@ pub(crate) struct MarkArgs {
 impl MarkArgs {
     pub(super) fn run(self, context: &CommandContext) -> Result<(), Failure> {
         let (place, name) = (self.repository.place()?, &self.name);
-        let identities = place.identities_to_find(
-            &self.identities,
-            self.at.as_ref().unwrap_or(&RestorePoint::Latest),
-        )?;
+        let identities = match self.at.as_ref().is_some_and(history::RestorePoint::names_key) {
+            true => place.configured_identities(&self.identities)?,
+            false => codec::Identities::none(),
+        };
         let keyring = self.encryption.load()?;
         let (config, cluster) = (self.repository.config.as_deref(), self.cluster.as_ref());
         let marks_present = self.at.is_none() && !self.remove;
         let live = marks_present.then(|| query_live_state(context, config, cluster)).transpose()?;
         let auth_fingerprint = live.flatten().and_then(|live| live.auth_fingerprint);
         let (json, text) = block_on(async {
-            let repository = Repository::open(place.store).await?;
+            let repository = place.open(&self.identities).await?;
             let cluster = one_cluster(&repository, self.cluster.as_ref()).await?;
             if self.remove {
                 repository.remove_mark(&cluster, name).await?;

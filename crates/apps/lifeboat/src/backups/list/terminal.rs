@@ -1,6 +1,6 @@
 //! `list` on a terminal: a table per cluster, 80 columns wide.
 
-use super::state;
+use super::{SET_ASIDE, state};
 use crate::output::humanize_bytes;
 use jiff::Timestamp;
 use repository::listing::{ListedBackup, Listing, UnfitReason};
@@ -18,7 +18,10 @@ struct Row {
 }
 
 pub(super) fn render(listing: &Listing, now: Timestamp) -> String {
-    let rows = listing.backups.iter().map(|backup| describe(backup, now)).collect();
+    let mut rows: Vec<_> = listing.list_all().map(|backup| describe(backup, now)).collect();
+    for row in &mut rows[listing.backups.len()..] {
+        SET_ASIDE.clone_into(&mut row.cells[5]);
+    }
     format!("Cluster {}\n{}", listing.cluster, draw(rows))
 }
 

@@ -104,6 +104,8 @@ impl BackupArgs {
             if on_loss() == OnLoss::Accept { " --accept-loss" } else { "" }.to_owned(),
             path_flag("identity", &self.identities.identities),
             flag("identity", lacks_key.then_some("KEY_FILE")),
+            if self.identities.allow_unauthenticated { " --allow-unauthenticated" } else { "" }
+                .to_owned(),
             path_flag("passphrase-file", &self.identities.passphrase_file),
             path_flag("encryption-config", &self.encryption.encryption_config),
         ];

@@ -10,7 +10,7 @@ use crate::{
     secrets::{self, SecretContent},
 };
 use backup::{Options, Source, Target};
-use codec::Encoding;
+use codec::{Encoding, TagKeys};
 use etcd_live::{ConnectOptions, TlsOptions};
 use std::path::PathBuf;
 
@@ -55,6 +55,13 @@ async fn make_backup(
 }
 
 impl BackupRequest {
+    pub(crate) fn read_writer_keys(&self) -> Result<TagKeys, Failure> {
+        settings::read_writer_keys(self.writer_key.as_slice()).map_err(|error| {
+            let remedy = "check the pod's volumes with `kubectl describe pod`";
+            Failure::of_setting("cannot read the writer key", &error, remedy)
+        })
+    }
+
     pub(crate) fn to_backup_job(
         &self,
         files: &SecretFiles,
@@ -104,7 +111,12 @@ impl BackupRequest {
             targets: vec![Target {
                 name: self.store_name.clone(),
                 store,
-                encoding: Encoding { level: self.compression_level, recipients, bandwidth },
+                encoding: Encoding {
+                    level: self.compression_level,
+                    recipients,
+                    tag_keys: self.read_writer_keys()?,
+                    bandwidth,
+                },
                 may_expose: self.unencrypted,
             }],
             options: Options {

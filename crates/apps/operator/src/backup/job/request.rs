@@ -57,6 +57,9 @@ pub struct BackupRequest {
     pub retention: Option<RetentionRules>,
     /// The public keys that the backup is encrypted to.
     pub recipients: Vec<String>,
+    /// The mounted file with the key that tags it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub writer_key: Option<PathBuf>,
     /// Whether an unencrypted backup is allowed after an encrypted one.
     pub unencrypted: bool,
     /// The zstd compression level.
@@ -87,7 +90,9 @@ pub(super) async fn build_request(
     let namespace = backup.namespace().unwrap_or_default();
     let spec = backup.spec_in_force();
     let found = secrets::get_store(context, &namespace, &spec.store_name).await?;
-    let build = |etcd| RequestWithSecrets::new(context, spec, &found, etcd, MemberChoice::Ready);
+    let cluster = &cluster_name(backup)?.to_string();
+    let build =
+        |etcd| RequestWithSecrets::new(context, spec, cluster, &found, etcd, MemberChoice::Ready);
     let mut request = match &snapshots {
         None => build(Some(&spec.cluster)).await?,
         Some(import) if import.source.before.is_none() => build(None).await?,
@@ -98,7 +103,7 @@ pub(super) async fn build_request(
             Err(_) => build(None).await?,
         },
     };
-    request.backup.cluster = cluster_name(backup)?.to_string();
+
     if let Some(snapshots) = &snapshots {
         let endpoints = std::mem::take(&mut request.backup.endpoints);
         request.backup.volume_snapshot =
@@ -127,6 +132,7 @@ impl RequestWithSecrets {
     pub(crate) async fn new(
         context: &OperatorContext,
         spec: &EtcdBackupSpec,
+        cluster: &str,
         found: &BackupStore,
         etcd: Option<&ClusterAccess>,
         members: MemberChoice,
@@ -134,9 +140,10 @@ impl RequestWithSecrets {
         let (namespace, store) = (found.namespace().unwrap_or_default(), &found.spec);
         let tls = etcd.and_then(|etcd| etcd.tls.as_ref());
         let auth_secret_name = etcd.and_then(|etcd| etcd.auth_secret_name.as_ref());
-        let recipients = crate::secrets::read_recipients(context, &namespace, store).await?.keys();
+        let (recipients, tag_keys) = secrets::read_keys(context, found).await?;
+        let writer_key = secrets::provide_writer_key(context, found, &tag_keys, cluster).await?;
         let backup = BackupRequest {
-            cluster: spec.cluster.name.clone(),
+            cluster: cluster.to_owned(),
             endpoints: match etcd {
                 Some(etcd) => cluster::member_urls(context, &namespace, etcd, members).await?,
                 None => Vec::new(),
@@ -153,11 +160,14 @@ impl RequestWithSecrets {
                 options: store.options.clone(),
                 credentials: store.credentials.as_ref().map(|_| secret_mount_path("credentials")),
                 ca: store.ca.as_ref().map(|ca| secret_mount_path("ca").join(&ca.key)),
-                identities: None,
+                ..StoreAccess::default()
             },
             repository: KnownRepository::recorded_in(found),
             retention: None,
-            recipients,
+            recipients: recipients.keys(),
+            writer_key: writer_key
+                .as_ref()
+                .map(|_| secret_mount_path("writer-key").join(secrets::WRITER_KEY)),
             unencrypted: store.unencrypted,
             compression_level: store.compression_level,
             bandwidth_limit: store.bandwidth_limit.clone(),
@@ -167,6 +177,7 @@ impl RequestWithSecrets {
         let secrets = [
             ("tls", tls.map(|tls| tls.secret_name.clone())),
             ("user", auth_secret_name.cloned()),
+            ("writer-key", writer_key),
             ("credentials", store.credentials.as_ref().map(|from| from.secret_name.clone())),
             ("ca", store.ca.as_ref().map(|from| from.secret_name.clone())),
         ];

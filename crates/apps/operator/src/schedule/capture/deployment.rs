@@ -242,7 +242,9 @@ pub(super) async fn build_deployment(
         |error: serde_json::Error| Failure::of_setting("cannot create the Deployment", &error, "");
     let (name, spec) = (deployment_name(schedule), &schedule.spec.template.spec);
     let etcd = Some(&spec.cluster);
-    let backup = RequestWithSecrets::new(context, spec, store, etcd, MemberChoice::All).await?;
+    let backup =
+        RequestWithSecrets::new(context, spec, &spec.cluster.name, store, etcd, MemberChoice::All)
+            .await?;
     backup.check_secrets(context, &schedule.namespace().unwrap_or_default()).await?;
     let request = CaptureRequest {
         schedule_uid: schedule.uid().unwrap_or_default(),

@@ -137,7 +137,8 @@ impl CaptureOwner for PodCapture {
         let (store, _) = self.request.store.open_store(&self.survey_files).ok()?;
         let repository =
             known::open_repository(self.request.repository.as_ref(), store).await.ok()?;
-        Some((repository, self.request.cluster.parse().ok()?))
+        let keys = self.request.read_writer_keys().ok()?;
+        Some((repository.with_keys(&keys), self.request.cluster.parse().ok()?))
     }
 
     fn explain_failure(&self, error: &str, advice: &Advice) -> String {

@@ -104,6 +104,7 @@ fn write_remedy(
         FindingKind::PruneFailing => format!("see the {RETAINED} condition"),
         // These hints depend on the cause, and name fields through `Means`.
         FindingKind::RepositoryError
+        | FindingKind::Unauthenticated
         | FindingKind::DrillUnreadable
         | FindingKind::EncryptionKeyMissing
         | FindingKind::IncludeMissing

@@ -64,7 +64,7 @@ async fn resolve(scope: &Scope, name: &str) -> Result<Arc<Pin>, PageError> {
 
 async fn choose(scope: Scope, at: RestorePoint) -> Result<Pin, Problem> {
     let (repository, (options, warnings)) = (scope.open_repository().await?, read_options(&scope));
-    let (cluster, identities) = (scope.cluster.clone(), || scope.repository().identities.clone());
+    let (cluster, identities) = (scope.cluster.clone(), scope.repository().identities.clone());
     let chosen =
         RepositoryPoint::choose(repository, cluster, &at, identities, &options).await?.chosen;
     Ok(Pin { at: chosen.to_fixed_point(), warnings: warnings.take() })

@@ -111,7 +111,7 @@ pub(crate) async fn show_point(scope: &Scope) -> Result<Page, PageError> {
 
 async fn read_facts(scope: Scope, at: RestorePoint) -> Result<Facts, Problem> {
     let (repository, (options, warnings)) = (scope.open_repository().await?, read_options(&scope));
-    let (cluster, identities) = (scope.cluster.clone(), || scope.repository().identities.clone());
+    let (cluster, identities) = (scope.cluster.clone(), scope.repository().identities.clone());
     let mut point =
         RepositoryPoint::choose(repository.clone(), cluster, &at, identities, &options).await?;
     point.count_keys().await;

@@ -1,0 +1,100 @@
+//! `confirm --unauthenticated`: accepts backups and history that have no valid tag.
+
+use super::args::{ChosenRepository, IdentityArgs, one_cluster};
+use crate::{
+    context::block_on,
+    interrupt::{Interrupt, block_on_unless},
+    output::{self, Format},
+    report::{Exit, Failure},
+};
+use repository::{BackupId, ClusterName, Manifest, adoption::Adoption, history::RevisionRange};
+use serde::Serialize;
+
+/// What the command line asks for.
+pub(super) struct AdoptRequest<'a> {
+    pub(super) place: ChosenRepository,
+    pub(super) identities: &'a IdentityArgs,
+    pub(super) cluster: Option<&'a ClusterName>,
+    pub(super) dry_run: bool,
+    pub(super) yes: bool,
+}
+
+#[derive(Serialize)]
+struct AdoptionJson<'a> {
+    cluster: &'a ClusterName,
+    backups: Vec<BackupId>,
+    segments: Vec<String>,
+    confirmed: bool,
+}
+
+impl AdoptRequest<'_> {
+    pub(super) fn run(self, format: Format) -> Result<(), Failure> {
+        // A writer key cannot read the tags of history, so the plan would list all of it.
+        if self.place.configured_identities(self.identities)?.is_empty() {
+            let message = "accepting unauthenticated data requires the private key";
+            return Err(Failure::new(Exit::Usage, message, "pass it with --identity FILE"));
+        }
+        if self.identities.allow_unauthenticated {
+            let message = "--allow-unauthenticated turns off the check that finds such data";
+            return Err(Failure::new(Exit::Usage, message, "omit it"));
+        }
+        let (repository, cluster, adoption) = block_on(async {
+            let repository = self.place.open(self.identities).await?;
+            let cluster = one_cluster(&repository, self.cluster).await?;
+            let listing = repository.backups(&cluster).await?;
+            let adoption = repository.find_unauthenticated(&listing).await?;
+            Ok((repository, cluster, adoption))
+        })?;
+        let plan = describe(&cluster, &adoption);
+        match format {
+            Format::Json => stderr_text!("{plan}"),
+            _ => output::print_result(&plan)?,
+        }
+        let confirmed = !self.dry_run && !adoption.is_empty();
+        if confirmed {
+            let interrupt = Interrupt::watch()?;
+            if !self.yes {
+                crate::confirm::confirm_unless(Some(&interrupt))?;
+            }
+            block_on_unless(Some(&interrupt), async {
+                Ok(repository.adopt(&cluster, &adoption).await?)
+            })?;
+        }
+        match format {
+            Format::Json => output::print_result(&output::to_json_line(&AdoptionJson {
+                cluster: &cluster,
+                backups: adoption.backups.iter().map(|backup| backup.id).collect(),
+                segments: adoption.segments.iter().map(ToString::to_string).collect(),
+                confirmed,
+            })),
+            _ if confirmed => {
+                output::print_result("confirmed: this data now counts as authenticated\n")
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+fn describe(cluster: &ClusterName, adoption: &Adoption) -> String {
+    if adoption.is_empty() {
+        return format!("all data of {cluster} is authenticated, so there is nothing to confirm\n");
+    }
+    let mut text =
+        format!("This data of {cluster} is not authenticated, so its origin is only a claim:\n");
+    for Manifest { id, host, tool, etcd, .. } in &adoption.backups {
+        let host = host.as_deref().unwrap_or("unknown");
+        text +=
+            &format!("  backup {id}, keys: {}, from host {host:?} by {tool:?}\n", etcd.live_keys);
+    }
+    let segments: Vec<_> = adoption.segments.iter().collect();
+    for segments in segments.chunk_by(|one, next| one.timeline == next.timeline) {
+        for revisions in RevisionRange::join(segments.iter().map(|segment| segment.revisions)) {
+            let until = segments.iter().filter(|segment| revisions.contains(segment.revisions));
+            let until = until.map(|segment| segment.until).max().unwrap_or_default();
+            let timeline = segments[0].timeline.number;
+            text +=
+                &format!("  history within {revisions} of timeline {timeline}, until {until:.0}\n");
+        }
+    }
+    text + "Accepts   all of it: `latest` may then restore it, and a recovery install its files as root\n"
+}
