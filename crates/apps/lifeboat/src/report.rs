@@ -223,7 +223,7 @@ pub(crate) fn in_flags(advice: &Advice) -> String {
             Means::KeysKeptElsewhere => "`keys-kept-elsewhere: true` in the config file",
             Means::IncludeUnencrypted => "--include-unencrypted",
             Means::Identities => "--identity FILE",
-            Means::WriterKey => "--writer-key FILE, or `writer-keys` in the config file",
+            Means::WriterKey => "LIFEBOAT_WRITER_KEY=FILE, or `writer-keys` in the config file",
             Means::AllowUnauthenticated => "--allow-unauthenticated",
             Means::Passphrase => "--passphrase-file, or LIFEBOAT_PASSPHRASE",
             Means::Wait => "--wait 5m",

@@ -86,6 +86,15 @@ impl Encoding {
     pub fn is_encrypted(&self) -> bool {
         !self.recipients.is_empty()
     }
+
+    /// Without recipients, encrypts to those of the writer keys, unless the user allows cleartext.
+    /// Fails if no recipient could check the tags.
+    pub fn fit_writer_keys(&mut self, may_expose: bool) -> Result<(), SealError> {
+        if !self.is_encrypted() && !may_expose {
+            self.tag_keys.list_named_recipients().try_for_each(|key| self.recipients.add(key))?;
+        }
+        self.tag_keys.check_recipients(&self.recipients)
+    }
 }
 
 /// Bytes and their digest.

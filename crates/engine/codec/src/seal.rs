@@ -406,7 +406,7 @@ impl fmt::Debug for Identities {
 }
 
 fn parse_recipient(key: &str, place: &dyn Fn() -> String) -> Result<x25519::Recipient, SealError> {
-    if key.to_ascii_uppercase().starts_with("AGE-SECRET-KEY-") {
+    if key.to_ascii_uppercase().starts_with("AGE-SECRET-KEY-") || userfile::holds_key(key) {
         return Err(SealError::SecretRecipient { place: place() });
     }
     if EXAMPLES.contains(&key.to_ascii_lowercase().as_str()) {

@@ -171,7 +171,7 @@ impl TagKeys {
     }
 
     /// Fails if there are writer keys, but no reader of data for `recipients` could check a tag.
-    pub fn check_recipients(&self, recipients: &Recipients) -> Result<(), SealError> {
+    pub(crate) fn check_recipients(&self, recipients: &Recipients) -> Result<(), SealError> {
         let mut own = self.identities.recipients().keys();
         own.extend(self.list_named_recipients().map(str::to_owned));
         let is_checkable =

@@ -58,6 +58,8 @@ pub struct ChosenPoint {
     pub skipped_revision: Option<Revision>,
     /// A backup that would have been better, but is not authenticated.
     pub unauthenticated: Option<Box<UnauthenticatedBackup>>,
+    /// Whether the cluster's backups have tags that the given keys cannot check.
+    pub lacks_key: bool,
     /// Why the latest backup does not have the latest data, if that concerns this point.
     pub fallen: Option<FallenRevision>,
     /// Set if `latest` was requested and is ambiguous. This is then the current data, which may be
@@ -109,6 +111,7 @@ impl ChosenPoint {
             skipped,
             skipped_revision: None,
             unauthenticated: None,
+            lacks_key: false,
             fallen,
             several_lines: None,
             precedes_loss: false,
@@ -286,6 +289,7 @@ impl HistoryAccess {
                 listing.find_newer_unauthenticated(&target, base, chosen.revision(), until)
             })
             .map(Box::new);
+        chosen.lacks_key = listing.require_key().is_err();
         chosen.precedes_loss = losses.list_open().any(|loss| !loss.precedes(base));
         chosen.fallen = listing.find_loss_for(losses, base, is_latest).or(chosen.fallen);
         chosen.is_given_up = listing.is_given_up(base);

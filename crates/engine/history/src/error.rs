@@ -201,7 +201,7 @@ pub fn advise_unauthenticated(
     advise!(
         "if it is not yours, delete {} in the repository, or select the point revision:{}",
         "if it is, accept it with `lifeboat confirm --unauthenticated`",
-        "read it without the check" => AllowUnauthenticated,
+        "restore it without the check" => AllowUnauthenticated,
     )
     .about(segment.path(cluster))
     .about(authenticated.to_string())

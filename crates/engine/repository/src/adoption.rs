@@ -1,22 +1,24 @@
 //! Tagged records that vouch for data without tags: that of earlier releases, and what a user accepts.
 //!
 //! ```text
-//!   <cluster>/anew/<random>.adopted-backups     {"format":1,"digests":[…],"tags":[…]}
-//!   <cluster>/anew/<random>.adopted-history     the same, for blocks
+//!   <cluster>/anew/<digest>.adopted-backups     {"format":1,"digests":[…],"tags":[…]}
+//!   <cluster>/anew/<digest>.adopted-history     the same, for blocks
 //! ```
 //!
 //! A record lists digests instead of a date, because a forger chooses dates. History is listed by
 //! block, because merging renames segments. That record is large, so only a reader that meets an
-//! untagged block fetches it.
+//! untagged block fetches it. [Confirmations](crate::anew) are never read, so they cannot have a
+//! tag, and are listed with the backups.
 
 use crate::{
     ClusterName, Manifest, Repository, RepositoryError,
-    anew::notes_folder,
+    anew::{Confirmation, notes_folder},
     authentication::{Authenticity, has_valid_tag, make_tags},
     history::{Block, BlockCheck, SegmentName, VanishedSegments},
     listing::Listing,
     repository::{FORMAT, accept_existing},
 };
+use codec::ClusterKeys;
 use futures::{StreamExt, stream};
 use ring::digest::{SHA256, digest};
 use serde_json::{Value, json};
@@ -49,6 +51,12 @@ impl Manifest {
     }
 }
 
+impl Confirmation {
+    pub(crate) fn adoption_digest(&self) -> Digest {
+        digest_of(self.file_name().as_bytes())
+    }
+}
+
 impl Block {
     pub(crate) fn adoption_digest(&self) -> Digest {
         digest_of(self.bytes())
@@ -62,13 +70,15 @@ pub struct Adoption {
     pub backups: Vec<Manifest>,
     /// The segments that have such blocks.
     pub segments: BTreeSet<SegmentName>,
+    /// The confirmations of losses.
+    pub confirmations: Vec<Confirmation>,
     blocks: BTreeSet<Digest>,
 }
 
 impl Adoption {
     /// Whether all data is authenticated already.
     pub fn is_empty(&self) -> bool {
-        self.backups.is_empty() && self.segments.is_empty()
+        self.backups.is_empty() && self.segments.is_empty() && self.confirmations.is_empty()
     }
 }
 
@@ -106,7 +116,8 @@ impl Repository {
         let missing =
             listing.list_all().filter(|backup| backup.authenticity == Authenticity::Missing);
         let backups = missing.map(|backup| backup.manifest.clone()).collect();
-        let mut adoption = Adoption { backups, ..Adoption::default() };
+        let confirmations = listing.unadopted_confirmations.clone();
+        let mut adoption = Adoption { backups, confirmations, ..Adoption::default() };
         let check = BlockCheck::new(self, &listing.cluster, true);
         let mut read = BTreeSet::new();
         let mut vanished = VanishedSegments::default();
@@ -154,18 +165,54 @@ impl Repository {
         cluster: &ClusterName,
         adoption: &Adoption,
     ) -> Result<(), RepositoryError> {
-        let backups: Vec<_> = adoption.backups.iter().map(Manifest::adoption_digest).collect();
-        let blocks: Vec<_> = adoption.blocks.iter().copied().collect();
+        let keys = self.cluster_keys(cluster);
         // A record of backups makes tags required, so the one of their history must exist by then.
-        for (digests, suffix) in [(blocks, HISTORY_SUFFIX), (backups, BACKUPS_SUFFIX)] {
-            for part in digests.chunks(RECORD_DIGESTS_MAX) {
-                let digests: Vec<_> = part.iter().map(hex::encode).collect();
-                let mut record = json!({"format": FORMAT, "digests": digests});
-                record["tags"] =
-                    make_tags(ADOPTION, record.clone(), &self.cluster_keys(cluster)).into();
-                let path = format!("{}{}{suffix}", notes_folder(cluster), durable::random_id(16));
-                self.store().create(&path, record.to_string().into()).await?;
-            }
+        let blocks: Vec<_> = adoption.blocks.iter().copied().collect();
+        self.store_records(cluster, &blocks, HISTORY_SUFFIX, &keys).await?;
+        let mut digests: Vec<_> = adoption.backups.iter().map(Manifest::adoption_digest).collect();
+        digests.extend(adoption.confirmations.iter().map(Confirmation::adoption_digest));
+        self.store_records(cluster, &digests, BACKUPS_SUFFIX, &keys).await
+    }
+
+    /// Makes confirmations count as authenticated for these keys. Repeating it stores nothing.
+    pub(crate) async fn adopt_confirmations(
+        &self,
+        cluster: &ClusterName,
+        confirmations: &[Confirmation],
+        keys: &ClusterKeys,
+    ) -> Result<(), RepositoryError> {
+        let digests: Vec<_> = confirmations.iter().map(Confirmation::adoption_digest).collect();
+        self.store_records(cluster, &digests, BACKUPS_SUFFIX, keys).await
+    }
+
+    /// Keeps the listing's confirmations authenticated when its data gets the keys of `encoding`.
+    pub async fn carry_confirmations(
+        &self,
+        listing: &Listing,
+        encoding: &codec::Encoding,
+    ) -> Result<(), RepositoryError> {
+        if !listing.requires_tags {
+            return Ok(());
+        }
+        let keys = self.keys_for_rewrite(&listing.cluster, encoding);
+        self.adopt_confirmations(&listing.cluster, &listing.list_confirmations(), &keys).await
+    }
+
+    async fn store_records(
+        &self,
+        cluster: &ClusterName,
+        digests: &[Digest],
+        suffix: &str,
+        keys: &ClusterKeys,
+    ) -> Result<(), RepositoryError> {
+        for part in digests.chunks(RECORD_DIGESTS_MAX) {
+            let digests: Vec<_> = part.iter().map(hex::encode).collect();
+            let mut record = json!({"format": FORMAT, "digests": digests});
+            record["tags"] = make_tags(ADOPTION, record.clone(), keys).into();
+            let json = record.to_string();
+            let name = hex::encode(digest_of(json.as_bytes()));
+            let path = format!("{}{name}{suffix}", notes_folder(cluster));
+            self.store().create(&path, json.into()).await.or_else(accept_existing)?;
         }
         Ok(())
     }

@@ -13,6 +13,8 @@
 //! `<member ID>.rolled-back` records that a user has rolled back the restore that created this
 //! member. The return to the earlier data is then not a loss. Earlier releases ignore it too.
 //!
+//! Where tags are required, a confirmation counts only if an [adoption](crate::adoption) record lists it.
+//!
 //! The notes of [pruned](crate::prune) backups and the [adoption](crate::adoption) records are stored
 //! here as well, so that they need no listing of their own.
 
@@ -27,9 +29,24 @@ use crate::{
 use jiff::Timestamp;
 use serde::Serialize;
 
-pub(crate) const ALONE_SUFFIX: &str = ".alone.json";
+const ALONE_SUFFIX: &str = ".alone.json";
 
 const ROLLED_BACK_SUFFIX: &str = ".rolled-back";
+
+/// A note that confirms losses.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Confirmation {
+    /// The backup that follows them.
+    pub backup: BackupId,
+    /// Whether it confirms only the loss just before that backup.
+    pub is_alone: bool,
+}
+
+impl Confirmation {
+    pub(crate) fn file_name(&self) -> String {
+        format!("{}{}", self.backup, if self.is_alone { ALONE_SUFFIX } else { ".json" })
+    }
+}
 
 /// What the names in a cluster's directory of notes record.
 pub(crate) struct Notes {
@@ -105,7 +122,8 @@ impl Repository {
                 // A deletion that a capture has marked has no backup of its own.
                 let is_marked = loss.after.backup == loss.before.backup;
                 let name = if is_marked { id } else { loss.after.backup };
-                self.write_note(cluster, name, ALONE_SUFFIX, by, at).await?;
+                let confirmation = Confirmation { backup: name, is_alone: true };
+                self.store_confirmation(cluster, confirmation, by, at).await?;
             }
             None => self.note_began_anew(cluster, id, by, at).await?,
         }
@@ -121,30 +139,47 @@ impl Repository {
         at: Timestamp,
     ) -> Result<(), RepositoryError> {
         self.require_backup(cluster, id).await?;
-        self.write_began_anew(cluster, id, by, at).await
+        self.store_confirmation(cluster, Confirmation { backup: id, is_alone: false }, by, at).await
     }
 
-    /// The same of a backup that may be gone.
-    pub(crate) async fn write_began_anew(
+    /// Fails without a key if readers with one would ignore the confirmation.
+    async fn store_confirmation(
         &self,
         cluster: &ClusterName,
-        id: BackupId,
+        confirmation: Confirmation,
         by: Option<String>,
         at: Timestamp,
     ) -> Result<(), RepositoryError> {
-        self.write_note(cluster, id, ".json", by, at).await
+        let listing = self.backups_by_index(cluster).await?;
+        listing.require_key()?;
+        self.write_own_note(&listing, confirmation, by, at).await
     }
 
+    /// Writes a confirmation, and authenticates it if the cluster requires that.
+    pub(crate) async fn write_own_note(
+        &self,
+        listing: &Listing,
+        confirmation: Confirmation,
+        by: Option<String>,
+        at: Timestamp,
+    ) -> Result<(), RepositoryError> {
+        let cluster = &listing.cluster;
+        if listing.requires_tags {
+            self.adopt_confirmations(cluster, &[confirmation], &self.cluster_keys(cluster)).await?;
+        }
+        self.write_note(cluster, confirmation, by, at).await
+    }
+
+    /// Writes a confirmation without authenticating it. Its backup may be gone.
     pub(crate) async fn write_note(
         &self,
         cluster: &ClusterName,
-        id: BackupId,
-        suffix: &str,
+        confirmation: Confirmation,
         by: Option<String>,
         at: Timestamp,
     ) -> Result<(), RepositoryError> {
-        let path = format!("{}{id}{suffix}", notes_folder(cluster));
-        let note = AnewNote { format: FORMAT, id, by, at };
+        let path = format!("{}{}", notes_folder(cluster), confirmation.file_name());
+        let note = AnewNote { format: FORMAT, id: confirmation.backup, by, at };
         Ok(create_json(self.store(), &path, &note).await.or_else(accept_existing)?)
     }
 
@@ -185,6 +220,13 @@ impl Repository {
 }
 
 impl Listing {
+    /// The confirmations that count. Those of a single loss are first.
+    pub(crate) fn list_confirmations(&self) -> Vec<Confirmation> {
+        let alone = self.confirmed_alone.iter().map(|id| (*id, true));
+        let all = alone.chain(self.began_anew.iter().map(|id| (*id, false)));
+        all.map(|(backup, is_alone)| Confirmation { backup, is_alone }).collect()
+    }
+
     /// Whether the user has confirmed a backup that follows the history up to `until`.
     pub fn has_confirmed(&self, until: Timestamp) -> bool {
         let time = |id: &BackupId| {

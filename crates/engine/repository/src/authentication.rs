@@ -210,7 +210,7 @@ impl Explain for UnauthenticatedBackup {
             advise!(
                 "if it is not yours, delete {} in the repository and replace the store's credentials",
                 "if it is, accept it with `lifeboat confirm --unauthenticated`",
-                "read it without the check" => AllowUnauthenticated,
+                "restore it without the check" => AllowUnauthenticated,
             )
         };
         advice.about(crate::layout::backup_folder(&self.manifest.cluster, self.manifest.id))
@@ -226,6 +226,17 @@ impl Listing {
     /// Whether any data claims to be authenticated, with whichever key.
     pub fn has_any_tag(&self) -> bool {
         !self.adoptions.is_empty() || self.list_all().any(|backup| !backup.manifest.tags.is_empty())
+    }
+
+    /// Fails if the backups have tags, and the keys authenticate none of them. Nothing then tells
+    /// the cluster's own backups from a stranger's.
+    pub fn require_key(&self) -> Result<(), crate::RepositoryError> {
+        let mut checked = self.list_all().map(|backup| backup.authenticity.is_authenticated());
+        let is_empty = self.list_all().next().is_none();
+        if is_empty || !self.has_any_tag() || checked.any(|result| result == Some(true)) {
+            return Ok(());
+        }
+        Err(crate::RepositoryError::NoKey { cluster: self.cluster.clone() })
     }
 
     /// Describes a backup that is set aside.

@@ -22,8 +22,7 @@
 
 use crate::{
     BackupId, ClusterName, Manifest,
-    anew::ALONE_SUFFIX,
-    authentication::UNTAGGED_FIELDS,
+    authentication::{Authenticity, UNTAGGED_FIELDS, UnauthenticatedBackup},
     keep::Pin,
     layout::backup_folder,
     lease::{BackupRun, Clock, Holder, LeaseError, Terms, WriterLease},
@@ -117,6 +116,9 @@ pub struct CopyReport {
     pub pins_failed: Vec<(String, RepositoryError)>,
     /// Backups that were there before, and are not encrypted to the keys of the options.
     pub with_other_keys: Vec<BackupId>,
+    /// Backups of the destination that the tagged copies set aside. They may be earlier copies, or a
+    /// stranger's, so only the user can adopt them.
+    pub unauthenticated: Vec<UnauthenticatedBackup>,
     /// A loss that the destination shows because it has backups which the source no longer knows.
     pub loss_in_destination: Option<FallenRevision>,
 }
@@ -186,7 +188,10 @@ impl Explain for CopyError {
             Self::Differs { .. } => {
                 advise!("run `lifeboat verify` on the source repository, and copy another backup")
             }
-            Self::There { .. } | Self::Unreadable { .. } | Self::Unauthenticated { .. } => {
+            Self::Unauthenticated { .. } => advise!(
+                "delete that backup's directory in the destination, or accept it there if it is your own copy; then copy again"
+            ),
+            Self::There { .. } | Self::Unreadable { .. } => {
                 advise!("delete that backup's directory in the destination, then copy again")
             }
             Self::Codec(source) => source.advice(),
@@ -220,17 +225,16 @@ pub async fn copy(
     };
     let (mut originals, mut there) =
         futures::try_join!(from.backups(cluster), to.backups(cluster))?;
-    // The first tagged copy would set aside the earlier ones, which the source may have pruned.
-    let has_adopted = originals.requires_tags && to.adopt_earlier_data(&there).await?.is_some();
-    if from.copy_adoptions(&originals, to, &there).await? || has_adopted {
+    if let CopyStorage::Anew { encoding, .. } = &options.storage {
+        to.carry_confirmations(&originals, encoding).await?;
+    }
+    if from.copy_adoptions(&originals, to, &there).await? {
         there = to.backups_again(there).await?;
     }
     // Before any backup: the copies must not be in another order than the originals, not even for a moment.
-    for id in originals.confirmed_alone.iter().filter(|id| !there.confirmed_alone.contains(id)) {
-        to.write_note(cluster, *id, ALONE_SUFFIX, None, options.clock.now()).await?;
-    }
-    for id in originals.began_anew.iter().filter(|id| !there.began_anew.contains(id)) {
-        to.write_began_anew(cluster, *id, None, options.clock.now()).await?;
+    let present = there.list_confirmations();
+    for note in originals.list_confirmations().into_iter().filter(|note| !present.contains(note)) {
+        to.write_note(cluster, note, None, options.clock.now()).await?;
     }
     for member in originals.rolled_back.iter().filter(|id| !there.rolled_back.contains(id)) {
         to.note_rollback(cluster, member).await?;
@@ -244,6 +248,10 @@ pub async fn copy(
     ids.dedup();
 
     let mut report = CopyReport::default();
+    if originals.requires_tags {
+        let missing = there.list_all().filter(|it| it.authenticity == Authenticity::Missing);
+        report.unauthenticated = missing.map(|it| there.describe_unauthenticated(it)).collect();
+    }
     for (done, id) in ids.iter().copied().enumerate() {
         let copied = match unreadable.remove(&id) {
             None => copier.copy(id, &there).await,

@@ -11,7 +11,7 @@
 //!   <root>/<cluster>/keep/<name>.json                      pins
 //!   <root>/<cluster>/anew/<revision>-<time>.json          the cluster began anew with that backup
 //!   <root>/<cluster>/anew/<revision>-<time>.pruned        Lifeboat has deleted that backup
-//!   <root>/<cluster>/anew/<random>.adopted-…               vouches for untagged data; see `adoption`
+//!   <root>/<cluster>/anew/<digest>.adopted-…               vouches for untagged data; see `adoption`
 //!   <root>/<cluster>/checks/<time>-<share>.json            what `verify` has read back, and when
 //!   <root>/<cluster>/drills/<time>-<id>-<result>.json      reports of restore drills
 //!   <root>/<cluster>/index/<time>.jsonl.zst                copies of the manifests, for a fast listing

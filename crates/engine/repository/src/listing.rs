@@ -55,6 +55,8 @@ pub struct Listing {
     pub requires_tags: bool,
     /// The paths of the adoption records.
     pub(crate) adoptions: Vec<String>,
+    /// The confirmations that no such record lists. They do not count if tags are required.
+    pub(crate) unadopted_confirmations: Vec<crate::anew::Confirmation>,
     /// The public keys of the keys that it was authenticated with.
     pub(crate) own_recipients: Vec<String>,
     /// Folders that are no backups, in the order of their names.
@@ -230,6 +232,7 @@ impl Listing {
             unauthenticated: Vec::new(),
             requires_tags: false,
             adoptions: Vec::new(),
+            unadopted_confirmations: Vec::new(),
             own_recipients: Vec::new(),
             orphans: Vec::new(),
             unreadable: Vec::new(),

@@ -13,7 +13,8 @@
 //! * Objects of generations before the one that counts go, as long as that one is whole.
 //! * The points before [losses](crate::lineage) are pinned before anything is deleted.
 //! * History keeps the backups that it needs, whatever else the policy says.
-//! * Backups that are not [authenticated](crate::authentication) displace no others, and go by the same policy.
+//! * Backups that are not [authenticated](crate::authentication) stay, and displace no others. Once any have
+//!   tags, pruning needs a key that checks them.
 //! * What cannot be read stays, and so does everything while a pin cannot be read.
 
 mod error;
@@ -28,6 +29,7 @@ pub use unattended::UnattendedPruner;
 
 use crate::{
     BackupId, ClusterName,
+    anew::Confirmation,
     history::{HistoryCatalog, OldHistory, RevisionRange, list_doubted_bases, plan_retention},
     lease::{read_current_claim, this_host},
     lineage::{Holds, Lineage, SharedName},
@@ -35,6 +37,7 @@ use crate::{
     repository::{FORMAT, Repository, RepositoryError, accept_existing, create_json},
     retention::{Policy, RetentionDecision, RetentionReason, decide_all},
 };
+use codec::TagPolicy;
 use futures::{
     future::BoxFuture,
     stream::{self, StreamExt},
@@ -208,7 +211,7 @@ impl PrunePlan {
         &self.listing
     }
 
-    /// Keeps what the policy keeps of the authenticated backups, and what it keeps of all.
+    /// Keeps what the policy keeps of the authenticated backups, and the history that the others need.
     async fn of(
         repository: &Repository,
         listing: Listing,
@@ -216,10 +219,13 @@ impl PrunePlan {
         now: Timestamp,
         options: PruneOptions,
     ) -> Result<Self, PruneError> {
-        let second_view = listing.to_second_view();
+        if repository.keys().identities().tag_policy() != TagPolicy::Ignore {
+            listing.require_key()?;
+        }
+        let unchecked = listing.to_unchecked();
         let mut plan =
             Box::pin(Self::decide(repository, listing, policy, now, options.clone())).await?;
-        if let Some(listing) = second_view {
+        if let Some(listing) = unchecked {
             plan.keep_also(
                 Box::pin(Self::decide(repository, listing, policy, now, options)).await?,
             );
@@ -227,7 +233,7 @@ impl PrunePlan {
         Ok(plan)
     }
 
-    /// Keeps what the other plan keeps, and takes its decisions on the backups that are set aside.
+    /// Keeps what the other plan keeps, and the backups that are set aside.
     fn keep_also(&mut self, other: Self) {
         let mut decided: BTreeMap<_, _> =
             other.backups.into_iter().map(|planned| (planned.decision.id, planned)).collect();
@@ -239,12 +245,11 @@ impl PrunePlan {
         }
         for backup in &self.listing.unauthenticated {
             let mut planned =
-                decided.remove(&backup.id()).expect("the second view has every backup");
+                decided.remove(&backup.id()).expect("the other plan has every backup");
             // Nothing shows that its latest generation may replace the earlier ones.
             planned.superseded_bytes = 0;
-            if planned.decision.keep {
-                planned.decision.reasons = vec![RetentionReason::Unauthenticated];
-            }
+            planned.decision.keep = true;
+            planned.decision.reasons = vec![RetentionReason::Unauthenticated];
             self.backups.push(planned);
         }
         let old_history: BTreeSet<_> =
@@ -442,7 +447,8 @@ impl PrunePlan {
             .filter(|id| may_note && !began_anew.contains(id))
         {
             if !self.defers_note(*id) {
-                repository.write_began_anew(cluster, *id, None, self.now).await?;
+                let confirmation = Confirmation { backup: *id, is_alone: false };
+                repository.write_own_note(&self.listing, confirmation, None, self.now).await?;
             }
         }
         write_notes(repository, &self.history_notes).await

@@ -132,6 +132,9 @@ pub enum RepositoryError {
     /// There is no such backup.
     #[error("{cluster} has no backup {id}")]
     NoSuchBackup { cluster: ClusterName, id: BackupId },
+    /// The cluster's backups have tags, and there is no key that checks them.
+    #[error("the backups of {cluster} are authenticated, but there is no key here to check them")]
+    NoKey { cluster: ClusterName },
     /// A manifest cannot be used.
     #[error(transparent)]
     Manifest(#[from] ManifestError),
@@ -188,7 +191,9 @@ impl Explain for RepositoryError {
         match self {
             Self::Store(error) => error.kind(),
             Self::Lease(error) => error.kind(),
-            Self::PinTaken { .. } | Self::MarkTaken { .. } => FailureKind::Refused,
+            Self::PinTaken { .. } | Self::MarkTaken { .. } | Self::NoKey { .. } => {
+                FailureKind::Refused
+            }
             Self::TimelineMissing { .. } => FailureKind::Damaged,
             Self::PinName(_) => FailureKind::Settings,
             _ => FailureKind::Store,
@@ -223,6 +228,10 @@ impl Explain for RepositoryError {
             Self::Misplaced { .. } => {
                 advise!("rename the directory to match its manifest")
             }
+            Self::NoKey { .. } => advise!(
+                "give the cluster's private key" => Identities,
+                "give its writer key" => WriterKey,
+            ),
             Self::PinName(_) => advise!("choose another name"),
             Self::PinTaken { .. } => advise!("choose another name, or remove that pin first"),
             Self::MarkTaken { .. } => advise!("choose another name, or remove that mark first"),

@@ -156,8 +156,8 @@ pub enum RetentionReason {
     /// Kept: the policy has no rule.
     #[strum(to_string = "the policy has no rule")]
     NoRules,
-    /// Kept: it does not count against the rules, but they would keep it if it did.
-    #[strum(to_string = "not authenticated; within the policy")]
+    /// Kept: it may be of another key or an earlier release, and no rule counts it.
+    #[strum(to_string = "not authenticated, so no rule applies")]
     Unauthenticated,
     /// Kept: a pin holds it.
     #[strum(to_string = "pinned by {name}")]

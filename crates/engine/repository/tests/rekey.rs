@@ -200,13 +200,13 @@ async fn a_damaged_backup_is_not_rekeyed() {
 #[tokio::test]
 async fn what_is_no_backup_is_not_rekeyed() {
     let folder = Folder::new();
+    let repository = Repository::open_or_create(folder.store.clone(), jiff::Timestamp::now());
+    let repository = repository.await.unwrap();
     let error = rekeyed(&folder.store, 0, 1).await.unwrap_err();
     assert!(matches!(error, RekeyError::NoBackup { .. }), "{error}");
     let (cluster, id) = names();
-    let repository = Repository::open_or_create(folder.store.clone(), jiff::Timestamp::now());
     let nobody = Encoding { recipients: Recipients::none(), ..Encoding::default() };
-    let error =
-        rekey(&repository.await.unwrap(), &cluster, id, &identities(0), &nobody).await.unwrap_err();
+    let error = rekey(&repository, &cluster, id, &identities(0), &nobody).await.unwrap_err();
     assert!(matches!(error, RekeyError::NoRecipients), "{error}");
 }
 

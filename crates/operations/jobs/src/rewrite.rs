@@ -1,7 +1,7 @@
 //! Selects the backups to copy or re-encrypt, and re-encrypts a cluster.
 
 use advice::{Explain, KnownLoss};
-use codec::{Encoding, Identities, TagPolicy};
+use codec::{Encoding, Identities};
 use jiff::Timestamp;
 use repository::{
     BackupId, ClusterName, Repository,
@@ -67,9 +67,8 @@ pub fn add_other_lines(listing: &Listing, ids: &mut Vec<BackupId>) {
 /// Fails if the backups have tags, and none of the new recipients could check those of the result.
 pub fn require_new_writer_key(listing: &Listing, encoding: &Encoding) -> Result<(), RekeyError> {
     let checkable = encoding.tag_keys.list_recipients(listing.cluster.as_str());
-    let is_ignored = encoding.tag_keys.identities().tag_policy() == TagPolicy::Ignore;
     let has_key = encoding.recipients.keys().iter().any(|key| checkable.contains(key));
-    if listing.has_any_tag() && !has_key && !is_ignored {
+    if listing.has_any_tag() && !has_key {
         return Err(RekeyError::NoWriterKey { cluster: listing.cluster.clone() });
     }
     Ok(())
@@ -90,7 +89,6 @@ pub async fn rekey_cluster<E: From<RekeyError> + From<RewriteError>>(
     if with_history {
         history = Some(HistoryRekey::begin(repository, cluster, identities, encoding).await?);
     }
-
     for &id in ids {
         on_backup(id, rekey(repository, cluster, id, identities, encoding).await?)?;
     }

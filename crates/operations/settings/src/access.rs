@@ -74,7 +74,7 @@ impl RepositoryAccess {
         access.encoding.recipients = settings.read_recipients()?;
         access.encoding.tag_keys = TagKeys::of(&identities);
         access.encoding.tag_keys.extend(&read_writer_keys(&settings.writer_keys)?);
-        access.encoding.tag_keys.check_recipients(&access.encoding.recipients)?;
+        access.encoding.fit_writer_keys(settings.unencrypted)?;
         Ok(Self { identities, ..access })
     }
 
@@ -128,11 +128,16 @@ impl RepositorySettings {
         self.parse_recipients()?.or_identities(self.unencrypted, || read_identities(self))
     }
 
-    /// The keys that this user can read, for a command that only reports. It works without them.
-    pub fn read_available_tag_keys(&self) -> TagKeys {
+    /// The keys that authenticate its data. A private key may be kept elsewhere, but the writer
+    /// keys must then be readable, unless `given` has a private key.
+    pub fn read_tag_keys(&self, given: &TagKeys) -> Result<TagKeys, SealError> {
         let mut keys = TagKeys::of(&read_identities(self).unwrap_or_default());
-        keys.extend(&read_writer_keys(&self.writer_keys).unwrap_or_default());
-        keys
+        let has_private_key = !keys.identities().is_empty() || !given.identities().is_empty();
+        match read_writer_keys(&self.writer_keys) {
+            Err(_) if has_private_key => {}
+            writer_keys => keys.extend(&writer_keys?),
+        }
+        Ok(keys)
     }
 
     fn parse_recipients(&self) -> Result<Recipients, SealError> {

@@ -172,6 +172,13 @@ impl Draft {
         let endpoints = parse_endpoints(&live.endpoints);
         let latest = LiveCluster::query(&Connector::new(connection.clone())?, &endpoints).await?;
         let mut warnings = place.check(&latest, &key.recipients)?;
+        let has_key = request.writer_keys.is_some() || !key.identities.is_empty();
+        if !has_key && place.listing.as_ref().is_some_and(Listing::has_any_tag) {
+            return Err(SetupError::WriterKeyMissing(place.name));
+        }
+        let writer_key = (request.writer_keys.as_ref())
+            .map(|keys| install_writer_key(keys, &place.name, &key.recipients))
+            .transpose()?;
         let policy = policy::choose(request, &place, &key, files, &mut warnings).await?;
         let config = NewConfig {
             name: &place.name,
@@ -187,12 +194,8 @@ impl Draft {
         }
         .to_yaml();
         let mut changes = Vec::from_iter(key.change);
-        if let Some(keys) = &request.writer_keys {
-            changes.extend(install_writer_key(keys, &place.name, &key.recipients)?);
-        } else if key.identities.is_empty() {
-            if place.listing.as_ref().is_some_and(Listing::has_any_tag) {
-                return Err(SetupError::WriterKeyMissing(place.name));
-            }
+        changes.extend(writer_key.flatten());
+        if !has_key {
             warnings.push(SetupWarning::NotAuthenticated);
         }
         changes.extend(plan_password(request));

@@ -7,7 +7,10 @@ use crate::Notice;
 use advice::{Advice, Explain, KnownLoss, advise};
 use data_dir::HistoryPoint;
 use history::{ChosenPoint, KeyLoss, RestorePoint};
-use repository::{lineage::is_mass_deletion, listing::FallenRevision, manifest::SourceDoubt};
+use repository::{
+    authentication::Authenticity, lineage::is_mass_deletion, listing::FallenRevision,
+    manifest::SourceDoubt,
+};
 
 /// Whether the request leaves it to Lifeboat which state is the right one.
 pub(crate) fn is_open(at: &RestorePoint) -> bool {
@@ -38,6 +41,12 @@ pub(crate) fn judge_choice(at: &RestorePoint, chosen: &ChosenPoint) -> Vec<Notic
     }
     if let Some(newer) = &chosen.unauthenticated {
         notices.push(loss(format!("skipped newer data: {newer}"), newer.advice()));
+    }
+    if chosen.lacks_key && chosen.backup.authenticity == Authenticity::Missing {
+        let id = chosen.backup.id();
+        let text =
+            format!("this key cannot authenticate backup {id}, so its origin is not checked");
+        notices.push(Notice::Note(text));
     }
     if !chosen.is_exact {
         let revision = chosen.revision();

@@ -29,7 +29,7 @@ pub(crate) fn check_backups(
     };
     let count = listing.unauthenticated.len();
     let total = if count > 1 { format!("; {count} backups are set aside") } else { String::new() };
-    // After a key rotation, the backups of the old key remain until they are pruned or rekeyed.
+    // After a key rotation, the backups of the old key remain until they are deleted or rekeyed.
     let first = listing.backups.iter().map(|backup| backup.manifest.started).min();
     let mut others: Vec<_> = (listing.unauthenticated.iter())
         .map(|backup| (is_of_known_host(backup), listing.describe_unauthenticated(backup)))

@@ -77,6 +77,11 @@ impl StatusSource {
         while_waiting: WhileWaiting,
     ) -> Self {
         let access = RepositoryAccess::open_without_identities(repository, while_waiting);
+        let keys = repository.read_tag_keys(&TagKeys::default());
+        let (keys, access) = match keys {
+            Ok(keys) => (keys, access),
+            Err(error) => (TagKeys::default(), Err(error.into())),
+        };
         let store = access.map_err(|error| Finding {
             failure: FailureKind::Settings,
             ..Finding::problem(
@@ -89,7 +94,7 @@ impl StatusSource {
         Self {
             name: repository.name.clone(),
             store: store.map(|access| access.store),
-            keys: repository.read_available_tag_keys(),
+            keys,
             configured: settings.clusters.iter().filter(uses_it).cloned().collect(),
             settings: Some(repository.clone()),
             asks_etcd: true,

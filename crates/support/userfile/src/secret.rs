@@ -63,7 +63,9 @@ const WORD_MAX: usize = 31;
 pub fn holds_key(text: &str) -> bool {
     text.contains("-----BEGIN")
         || text.contains(PEM_IN_BASE64)
-        || text.to_ascii_uppercase().contains("AGE-SECRET-KEY-1")
+        || ["AGE-SECRET-KEY-1", "LIFEBOAT-WRITER-KEY-1"]
+            .iter()
+            .any(|start| text.to_ascii_uppercase().contains(start))
 }
 
 /// Secret keys of Amazon, and of all who do as it does, have so many characters of base64. A slash among them makes them look
@@ -137,6 +139,7 @@ mod tests {
             "-----BEGIN PRIVATE KEY-----\nMIIE",
             "AGE-SECRET-KEY-1QQQ",
             "age-secret-key-1qqq",
+            "LIFEBOAT-WRITER-KEY-1QQQ",
             "two\nlines",
             // A key of a kubeconfig, one without its frame, and a token.
             "LS0tLS1CRUdJTiBQUklW",

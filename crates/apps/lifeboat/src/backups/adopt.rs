@@ -24,6 +24,8 @@ struct AdoptionJson<'a> {
     cluster: &'a ClusterName,
     backups: Vec<BackupId>,
     segments: Vec<String>,
+    /// The backups that confirmations name.
+    confirmations: Vec<BackupId>,
     confirmed: bool,
 }
 
@@ -33,10 +35,6 @@ impl AdoptRequest<'_> {
         if self.place.configured_identities(self.identities)?.is_empty() {
             let message = "accepting unauthenticated data requires the private key";
             return Err(Failure::new(Exit::Usage, message, "pass it with --identity FILE"));
-        }
-        if self.identities.allow_unauthenticated {
-            let message = "--allow-unauthenticated turns off the check that finds such data";
-            return Err(Failure::new(Exit::Usage, message, "omit it"));
         }
         let (repository, cluster, adoption) = block_on(async {
             let repository = self.place.open(self.identities).await?;
@@ -65,6 +63,7 @@ impl AdoptRequest<'_> {
                 cluster: &cluster,
                 backups: adoption.backups.iter().map(|backup| backup.id).collect(),
                 segments: adoption.segments.iter().map(ToString::to_string).collect(),
+                confirmations: adoption.confirmations.iter().map(|note| note.backup).collect(),
                 confirmed,
             })),
             _ if confirmed => {
@@ -95,6 +94,10 @@ fn describe(cluster: &ClusterName, adoption: &Adoption) -> String {
             text +=
                 &format!("  history within {revisions} of timeline {timeline}, until {until:.0}\n");
         }
+    }
+    for confirmation in &adoption.confirmations {
+        text +=
+            &format!("  a confirmation of the data loss before backup {}\n", confirmation.backup);
     }
     text + "Accepts   all of it: `latest` may then restore it, and a recovery install its files as root\n"
 }

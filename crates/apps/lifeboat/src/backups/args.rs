@@ -59,7 +59,7 @@ pub(crate) struct IdentityArgs {
     #[arg(long = "identity", help_heading = HEADING, value_name = "FILE")]
     pub(crate) identities: Vec<PathBuf>,
 
-    /// File with the passphrase of --identity [env: LIFEBOAT_PASSPHRASE_FILE]
+    /// Passphrase file for --identity [env: LIFEBOAT_PASSPHRASE_FILE]
     #[arg(long, help_heading = HEADING, value_name = "FILE")]
     pub(crate) passphrase_file: Option<PathBuf>,
 
@@ -161,8 +161,8 @@ impl ChosenRepository {
         Ok(Repository::open(self.store.clone()).await?.with_keys(&keys))
     }
 
-    /// The keys that tag and authenticate its data. Listing and writing need none, so only a file
-    /// that the user has named must be readable.
+    /// The keys that tag and authenticate its data. Listing and writing need no private key, so only
+    /// one that the user has named must be readable.
     pub(crate) fn tag_keys(&self, args: &IdentityArgs) -> Result<TagKeys, Failure> {
         let mut keys =
             self.settings.as_ref().map(|it| it.encoding.tag_keys.clone()).unwrap_or_default();
@@ -171,7 +171,7 @@ impl ChosenRepository {
             identities => keys.extend(&TagKeys::of(&identities.unwrap_or_default())),
         }
         if let Some(KeySource::Config(section)) = &self.keys {
-            keys.extend(&section.read_available_tag_keys());
+            keys.extend(&section.read_tag_keys(&keys)?);
         }
         if let Some(file) = setting(None, "LIFEBOAT_WRITER_KEY") {
             keys.extend(&TagKeys::read_file(file.as_ref())?);
@@ -357,6 +357,21 @@ impl IdentityArgs {
     /// One key file, with the passphrase from the environment or the terminal.
     pub(crate) fn of_file(file: PathBuf) -> Self {
         Self { identities: vec![file], ..Self::default() }
+    }
+
+    /// Hides the flag that [`Self::require_check`] rejects.
+    pub(crate) fn hide_for_writer(flag: clap::Arg) -> clap::Arg {
+        if flag.get_id() == "allow_unauthenticated" { flag.hide(true) } else { flag }
+    }
+
+    /// Rejects `--allow-unauthenticated`, with which a command would write data without tags.
+    pub(crate) fn require_check(&self) -> Result<(), Failure> {
+        if !self.allow_unauthenticated {
+            return Ok(());
+        }
+        let message = "--allow-unauthenticated cannot be used with a command that writes backups";
+        let help = "omit it; `lifeboat confirm --unauthenticated` accepts such data permanently";
+        Err(Failure::new(Exit::Usage, message, help))
     }
 
     /// Reads the identities; may ask for a passphrase on the terminal.

@@ -44,7 +44,7 @@ const AGE_HEAD_BYTES: u64 = 32;
 ///   lifeboat backup --repo s3://backups/etcd --cluster prod --recipient age1… \
 ///       --endpoints https://10.0.0.1:2379
 #[derive(Debug, clap::Args)]
-#[command(verbatim_doc_comment)]
+#[command(verbatim_doc_comment, mut_args(IdentityArgs::hide_for_writer))]
 pub(crate) struct BackupArgs {
     /// Cluster name in the repository [default with a config file: all] [env: LIFEBOAT_CLUSTER]
     #[arg(long = "cluster", value_name = "NAME")]

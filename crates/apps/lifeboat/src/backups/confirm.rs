@@ -35,7 +35,7 @@ use units::Revision;
 /// Example:
 ///   lifeboat confirm --repo s3://backups/etcd --cluster prod --dry-run
 #[derive(Debug, clap::Args)]
-#[command(verbatim_doc_comment)]
+#[command(verbatim_doc_comment, mut_args(IdentityArgs::hide_for_writer))]
 pub(crate) struct ConfirmArgs {
     /// Cluster name, if there are several [env: LIFEBOAT_CLUSTER]
     #[arg(long, value_name = "NAME")]
@@ -103,6 +103,7 @@ struct OpenQuestion {
 
 impl ConfirmArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
+        self.identities.require_check()?;
         if self.unauthenticated {
             let request = AdoptRequest {
                 place: self.repository.place()?,

@@ -15,10 +15,13 @@ use crate::{
     output::{self, Format, humanize_bytes},
     report::{Exit, Failure, help},
 };
+use advice::Selection;
 use codec::Identities;
 use history::HistoryAccess;
 use jiff::Timestamp;
-use jobs::rewrite::{add_other_lines, list_skipped, select_backups, writer_terms};
+use jobs::rewrite::{
+    add_other_lines, list_skipped, require_new_writer_key, select_backups, writer_terms,
+};
 use repository::{
     BackupId, ClusterName, Repository,
     copy::{CopyError, CopyOptions, CopyOutcome, CopyReport, CopyStorage, copy},
@@ -38,7 +41,7 @@ use std::sync::Arc;
 /// Example:
 ///   lifeboat copy --repo /var/backups/etcd --to s3://archive/etcd --all
 #[derive(Debug, clap::Args)]
-#[command(verbatim_doc_comment)]
+#[command(verbatim_doc_comment, mut_args(IdentityArgs::hide_for_writer))]
 pub(crate) struct CopyArgs {
     /// Backup name or name prefix, `latest`, `revision:N` or `time:TIME`
     #[arg(value_name = "BACKUP", required_unless_present_any = ["all", "since", "until"])]
@@ -80,6 +83,7 @@ pub(crate) struct CopyArgs {
 impl CopyArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
         super::args::warn_future_targets(&self.targets);
+        self.identities.require_check()?;
         let place = self.repository.place()?;
         let to = self.repository.place_of(Some(&self.to))?;
         let options = self.options(&place, &to)?;
@@ -127,6 +131,16 @@ impl CopyArgs {
                     unless_interrupted(&interrupt, copy(&from, &to, &cluster, &ids, &options))
                         .await??;
                 let mut failed = tell(context.format, &cluster, &report)?;
+                warn_set_aside(&report, &self.to, &cluster);
+                if let CopyStorage::Anew { encoding, .. } = &options.storage
+                    && encoding.is_encrypted()
+                    && require_new_writer_key(&listing, encoding).is_err()
+                {
+                    info_line!(
+                        "note: the new recipients cannot authenticate the copies of {cluster}; \
+                         pass their writer key with --writer-key"
+                    );
+                }
                 if let Some(loss) = &report.loss_in_destination {
                     warning!("in {}: {loss}", to.store().url());
                     stderr_line!("help: run `lifeboat status` on that repository");
@@ -200,6 +214,7 @@ impl CopyArgs {
             Some(mut encoding) => {
                 encoding.tag_keys.extend(&self.encoding.read()?.tag_keys);
                 encoding.tag_keys.extend(&to.tag_keys(&IdentityArgs::default())?);
+                encoding.tag_keys.extend(&from.tag_keys(&self.identities)?);
                 let identities = from.configured_identities(&self.identities)?;
                 CopyStorage::Anew { encoding, identities }
             }
@@ -216,6 +231,18 @@ impl CopyArgs {
             clock: Arc::new(SystemClock::default()),
         })
     }
+}
+
+fn warn_set_aside(report: &CopyReport, destination: &str, cluster: &ClusterName) {
+    let Some(first) = report.unauthenticated.first() else { return };
+    let count = report.unauthenticated.len();
+    warning!("the destination has backups that are set aside ({count}): {first}");
+    let selection =
+        Selection::default().with("repo", [destination]).with("cluster", [cluster.as_str()]);
+    let command = selection.complete("`lifeboat confirm --unauthenticated`", &[]);
+    stderr_line!(
+        "help: delete them, or accept your own earlier copies with {command} and --identity FILE"
+    );
 }
 
 async fn unless_interrupted<T>(

@@ -107,6 +107,7 @@ impl ChosenRepository {
         identities: &IdentityArgs,
         unencrypted: bool,
     ) -> Result<backup::Target, Failure> {
+        identities.require_check()?;
         let may_expose = unencrypted || self.settings.as_ref().is_some_and(|it| it.may_expose);
         // A repository that is named by its URL does not take the config file's encryption.
         let read_identities = || match self.settings {
@@ -116,7 +117,7 @@ impl ChosenRepository {
         encoding.recipients = encoding.recipients.or_identities(may_expose, read_identities)?;
         let given = std::mem::replace(&mut encoding.tag_keys, self.tag_keys(identities)?);
         encoding.tag_keys.extend(&given);
-        encoding.tag_keys.check_recipients(&encoding.recipients)?;
+        encoding.fit_writer_keys(may_expose)?;
         let Self { name, store, settings, .. } = self;
         let keys = encoding.recipients.keys();
         if settings.is_some_and(|configured| configured.encoding.recipients.keys() == keys)

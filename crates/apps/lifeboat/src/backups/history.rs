@@ -45,6 +45,7 @@ impl HistoryCommand {
 
 // The flags of the commands that add to a cluster's history.
 #[derive(Debug, clap::Args)]
+#[command(mut_args(IdentityArgs::hide_for_writer))]
 struct WriteArgs {
     /// Cluster name in the repository [env: LIFEBOAT_CLUSTER]
     #[arg(long, value_name = "NAME")]

@@ -1,7 +1,7 @@
 //! `keep`: pins, which hold backups whatever the policy says.
 
 use super::{
-    args::{RepositoryArgs, one_cluster},
+    args::{IdentityArgs, RepositoryArgs, one_cluster},
     list::warn_fallen,
 };
 use crate::{
@@ -49,6 +49,9 @@ pub(crate) struct KeepArgs {
     cluster: Option<ClusterName>,
 
     #[command(flatten)]
+    identities: IdentityArgs,
+
+    #[command(flatten)]
     repository: RepositoryArgs,
 }
 
@@ -84,7 +87,7 @@ impl KeepArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
         super::args::warn_future_targets(&self.target);
         block_on(async {
-            let repository = self.repository.open().await?;
+            let repository = self.repository.place()?.open(&self.identities).await?;
             let cluster = one_cluster(&repository, self.cluster.as_ref()).await?;
             match (&self.target, &self.name, &self.remove) {
                 (Some(target), Some(name), _) => {

@@ -23,9 +23,9 @@ use serde::Serialize;
 ///
 /// Example:
 ///   lifeboat rekey --repo s3://backups/etcd --all --identity old.txt \
-///       --recipient age1…
+///       --identity new.txt --recipient age1…
 #[derive(Debug, clap::Args)]
-#[command(verbatim_doc_comment)]
+#[command(verbatim_doc_comment, mut_args(IdentityArgs::hide_for_writer))]
 pub(crate) struct RekeyArgs {
     /// Backup name or name prefix, or `latest`
     #[arg(value_name = "BACKUP", required_unless_present = "all")]
@@ -82,6 +82,7 @@ impl DoneJson<'_> {
 impl RekeyArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
         super::args::warn_future_targets(&self.targets);
+        self.identities.require_check()?;
         let mut encoding = self.encoding.read()?;
         if !encoding.is_encrypted() {
             return Err(usage(
@@ -115,6 +116,7 @@ impl RekeyArgs {
                 let selected = listing.backups.iter().filter(|backup| ids.contains(&backup.id()));
                 place.identities_of(&self.identities, selected.map(|backup| &backup.manifest))?
             };
+            repository.carry_confirmations(&listing, &encoding).await?;
             let report = report_backups(context.format, &cluster, ids.len());
             let rekeying =
                 rekey_cluster(&repository, &cluster, &ids, with_history, &keys, &encoding, report);

@@ -10,14 +10,14 @@ use std::{
 };
 use testbed::{Etcd, Fault, FaultProxy, Identity, Run, Tool};
 
-fn command(world: &World, line: &str) -> Command {
+pub(crate) fn command(world: &World, line: &str) -> Command {
     let mut command = Tool::new(env!("CARGO_BIN_EXE_lifeboat")).command(line.split(' '));
     command.env("KUBECONFIG", world.kubeconfig());
     command
 }
 
 /// Creates a BackupStore with encryption, and returns the flag that selects it.
-async fn create_encrypted_store(world: &World) -> String {
+pub(crate) async fn create_encrypted_store(world: &World) -> String {
     let (identities, key) = codec::Identities::generate();
     world.secret("identity", [("key.txt", key.as_str())]).await;
     let encryption = json!({

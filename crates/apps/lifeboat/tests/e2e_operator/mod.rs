@@ -2,6 +2,7 @@
 //!
 //! Needs the servers that `tools/install.sh test` brings.
 
+mod authentication;
 mod backups;
 mod capture_pods;
 mod checks;

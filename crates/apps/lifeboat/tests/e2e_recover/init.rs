@@ -110,6 +110,28 @@ fn a_second_host_joins_the_cluster_and_a_second_run_changes_nothing() {
     init(second, Identity::Admin, "--yes").code_is(5).stderr_has(&["no recipient that matches"]);
 }
 
+#[test]
+fn init_requires_tags_and_a_host_joins_with_the_writer_key() {
+    let hosts = Hosts::start(1);
+    let _cluster = EtcdOnHosts::builder(Etcd::V3_5).start(&hosts);
+    let host = &hosts[0];
+    install(host);
+    let init = "lifeboat init --yes --no-service --repo /srv/repo --cluster prod";
+    host.ssh(&format!("{init} && lifeboat backup"));
+    host.ssh("grep -qx '# lifeboat: require authentication' /etc/lifeboat/key.txt");
+    host.ssh("grep -q LIFEBOAT_REQUIRE_AUTHENTICATION=1 /etc/lifeboat/recovery-sheet.txt");
+    let recipient = host.ssh("grep -om1 'age1[a-z0-9]*' /etc/lifeboat/lifeboat.yaml").stdout;
+    host.ssh("lifeboat init --print-writer-key --identity /etc/lifeboat/key.txt --cluster prod >/srv/writer.txt");
+
+    host.ssh("mv /etc/lifeboat/key.txt /srv && rm -r /etc/lifeboat");
+    let without_key = host.try_ssh(&format!("{init} --recipient {}", recipient.trim()));
+    without_key.code_is(5).stderr_has(&["--print-writer-key"]);
+    host.try_ssh(&format!("{init} --writer-key /srv/writer.txt")).done();
+    host.ssh("! grep -rq AGE-SECRET-KEY /etc/lifeboat && lifeboat backup");
+    let verified = host.ssh("lifeboat verify --all --identity /srv/key.txt").stdout;
+    assert_eq!(verified.matches(", authenticated").count(), 2, "{verified}");
+}
+
 /// The prompt holds the second host between its plan and its changes, while the first is set up.
 #[test]
 fn two_hosts_cannot_both_succeed_with_their_own_keys() {

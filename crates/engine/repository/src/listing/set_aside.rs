@@ -2,8 +2,8 @@
 
 use super::{FolderContent, ListedBackup, Listing, order};
 use crate::{
-    BackupId, Repository, RepositoryError, adoption::BACKUPS_SUFFIX, authentication::Authenticity,
-    keep::Pins, lineage::Lineage,
+    BackupId, Repository, RepositoryError, adoption::BACKUPS_SUFFIX, anew::Confirmation,
+    authentication::Authenticity, keep::Pins, lineage::Lineage,
 };
 use futures::{StreamExt, stream};
 use jiff::Timestamp;
@@ -25,7 +25,8 @@ impl Repository {
         }
         let is_missing = |backup: &ListedBackup| backup.authenticity == Authenticity::Missing;
         let mut adopted = Default::default();
-        if listing.backups.iter().any(is_missing) {
+        let mut confirmations = listing.list_confirmations();
+        if listing.backups.iter().any(is_missing) || !confirmations.is_empty() {
             adopted = self.read_adopted(&cluster, &listing.adoptions, BACKUPS_SUFFIX).await?;
         }
         let adopt = |backup: &mut ListedBackup| {
@@ -38,6 +39,8 @@ impl Repository {
         self.keys().record_tags(cluster.as_str(), has_tags);
         listing.requires_tags = self.keys().are_required(cluster.as_str()) == Some(true);
         listing.own_recipients = self.keys().list_recipients(cluster.as_str());
+        confirmations.retain(|confirmation| !adopted.contains(&confirmation.adoption_digest()));
+        listing.unadopted_confirmations = confirmations;
         if !listing.requires_tags {
             return Ok(());
         }
@@ -64,13 +67,16 @@ impl Repository {
 }
 
 impl Listing {
-    /// Moves backups to [`Listing::unauthenticated`], and drops what their writer has noted of them.
+    /// Moves backups to [`Listing::unauthenticated`], and drops what their writer may have noted.
     fn set_aside(&mut self, is_set_aside: impl Fn(&ListedBackup) -> bool) {
         self.unauthenticated.extend(self.backups.extract_if(.., |backup| is_set_aside(backup)));
         self.unauthenticated.sort_by_key(|backup| Reverse((backup.manifest.started, backup.id())));
         let ids: HashSet<_> = self.unauthenticated.iter().map(ListedBackup::id).collect();
-        self.began_anew.retain(|id| !ids.contains(id));
-        self.confirmed_alone.retain(|id| !ids.contains(id));
+        let counts = |backup, is_alone| {
+            !self.unadopted_confirmations.contains(&Confirmation { backup, is_alone })
+        };
+        self.began_anew.retain(|id| counts(*id, false));
+        self.confirmed_alone.retain(|id| counts(*id, true));
         for (_, pin) in &mut self.pins.pins {
             pin.loss.take_if(|loss| {
                 ids.contains(&loss.before.backup) || ids.contains(&loss.after.backup)
@@ -87,16 +93,9 @@ impl Listing {
         order::sort_newest_first(&mut self.backups, &restarts);
     }
 
-    /// Returns the listing that retention must satisfy too, if there is one. With a key, that has
-    /// all backups. Without one, it has those that claim a tag, so that the others cannot displace
-    /// them.
-    pub(crate) fn to_second_view(&self) -> Option<Self> {
-        let is_untagged = |backup: &ListedBackup| {
-            backup.authenticity == Authenticity::Unchecked && backup.manifest.tags.is_empty()
-        };
-        let is_mixed =
-            self.backups.iter().any(is_untagged) && !self.backups.iter().all(is_untagged);
-        if self.unauthenticated.is_empty() && !is_mixed {
+    /// Returns the listing as a reader without a key has it, if any backups are set aside.
+    pub(crate) fn to_unchecked(&self) -> Option<Self> {
+        if self.unauthenticated.is_empty() {
             return None;
         }
         let mut view = Self {
@@ -107,8 +106,7 @@ impl Listing {
             rolled_back: self.rolled_back.clone(),
             ..Self::empty(self.cluster.clone())
         };
-        view.set_aside(is_untagged);
-        view.unauthenticated.clear();
+
         view.arrange();
         Some(view)
     }

@@ -42,7 +42,9 @@ impl Explain for PruneError {
     fn kind(&self) -> FailureKind {
         match self {
             Self::Changed { .. } => FailureKind::StoreChanged,
-            Self::KeysReplaced { .. } => FailureKind::Refused,
+            Self::KeysReplaced { .. } | Self::Repository(RepositoryError::NoKey { .. }) => {
+                FailureKind::Refused
+            }
             _ if self.is_unreachable() => FailureKind::StoreUnreachable,
             _ => FailureKind::Store,
         }

@@ -9,7 +9,7 @@ use std::{
     fs,
     path::{Path, PathBuf},
 };
-use testbed::{Cluster, Etcd, Run, Security};
+use testbed::{Cluster, Etcd, Run, Security, Tool};
 
 const KEY: &str = "--identity key.txt";
 const REQUIRE: &str = "# lifeboat: require authentication\n";
@@ -164,12 +164,19 @@ fn a_strangers_backup_is_set_aside_and_displaces_nothing() {
     assert_eq!(verified.stdout, format!("verified: {own} of prod, authenticated\n"));
     assert_eq!(scene.run(&format!("show latest -w json {KEY}")).json()["authenticated"], true);
 
-    for key in ["", KEY] {
-        scene.run(format!("prune --keep-last 1 --min-backups 1 {key}").trim_end()).done();
-        assert_eq!(scene.list(KEY, "backups"), [own.as_str()]);
-        assert_eq!(scene.list(KEY, "unauthenticated"), [forged.as_str()]);
+    let prune = "prune --keep-last 1 --min-backups 1";
+    create_key(&scene.cluster, "other.txt");
+    for line in [prune, &format!("{prune} --identity other.txt")] {
+        scene.run(line).code_is(5).stderr_has(&["no key here"]);
     }
-    fs::remove_dir_all(scene.path(&format!("repo/prod/snapshots/{forged}"))).unwrap();
+    scene.run(&format!("{prune} {KEY}")).done();
+    assert_eq!(scene.list(KEY, "backups"), [own.as_str()]);
+    let set_aside = scene.list(KEY, "unauthenticated");
+    assert_eq!(set_aside.len(), 6);
+    scene.run(&format!("keep {forged} --as pin {KEY}")).code_is(5);
+    for name in set_aside {
+        fs::remove_dir_all(scene.path(&format!("repo/prod/snapshots/{name}"))).unwrap();
+    }
     assert_eq!(scene.restore(KEY).unwrap(), genuine);
     assert_eq!(scene.find_unauthenticated(), None);
 }
@@ -257,7 +264,10 @@ fn rewriting_keeps_genuine_data_authenticated_and_a_forgery_unauthenticated() {
     let both = format!("{KEY} --identity new.txt {new_public}");
 
     scene.run(&format!("copy --all --to ./copy {both}")).code_is(6).stderr_has(&[&forged]);
-    scene.run(&format!("rekey --all {KEY} {new_public}")).code_is(5).stderr_has(&["--writer-key"]);
+    scene.run(&format!("rekey --all {KEY} {new_public}")).code_is(5).stderr_has(&["writer key"]);
+    for command in ["rekey --all", "copy --all --to ./plain"] {
+        scene.run(&format!("{command} {both} --allow-unauthenticated")).code_is(2);
+    }
     // The first backup with another key must not adopt what the old key has set aside.
     copy_tree(&scene.path("repo"), &scene.path("rotated"));
     scene.back_up("--identity new.txt --repo ./rotated").done();
@@ -273,6 +283,50 @@ fn rewriting_keeps_genuine_data_authenticated_and_a_forgery_unauthenticated() {
 }
 
 #[test]
+fn a_copy_adopts_nothing_in_its_destination() {
+    let scene = Scene::new();
+    let genuine = scene.write("genuine");
+    scene.back_up(KEY).ok();
+    scene.write("stranger");
+    let forged = name_of(&scene.back_up(&format!("{} --repo ./copy", scene.public)).done());
+
+    let copied = scene.run(&format!("copy --all --to ./copy {KEY}")).code_is(6);
+    copied.stderr_has(&[&forged, "confirm --unauthenticated --repo ./copy"]);
+    scene.restore(&format!("{KEY} --repo ./copy")).unwrap_err().code_is(3);
+    assert_eq!(scene.restore(&format!("{KEY} --repo ./copy --accept-loss")).unwrap(), genuine);
+}
+
+#[test]
+fn only_a_holder_of_the_key_confirms_a_loss() {
+    let mut scene = Scene::new();
+    (0..5).for_each(|_| drop(scene.write("before")));
+    scene.back_up(KEY).ok();
+    scene.cluster.stop_all();
+    scene.cluster.set_data_aside();
+    scene.cluster.start_all();
+    let after = scene.write("after");
+    let name = name_of(&scene.back_up(KEY).code_is(6));
+
+    let confirm = format!("prune --first-after-reset {name}");
+    scene.run(&confirm).code_is(5).stderr_has(&["no key here"]);
+    fs::create_dir_all(scene.path("repo/prod/anew")).unwrap();
+    fs::write(scene.path(&format!("repo/prod/anew/{name}.json")), "{}").unwrap();
+    scene.restore(KEY).unwrap_err();
+    let plan = scene.run(&format!("confirm --unauthenticated --dry-run {KEY}")).ok().stdout;
+    assert!(plan.contains(&format!("loss before backup {name}")), "{plan}");
+
+    scene.run(&format!("{confirm} {KEY}")).ok();
+    let both = format!("{KEY} --identity new.txt {}", create_key(&scene.cluster, "new.txt"));
+    scene.run("copy --all --to ./plain").done();
+    scene.run(&format!("copy --all --to ./encrypted {both}")).done();
+    scene.run(&format!("rekey --all {both}")).ok();
+    for (key, repository) in [("key", "plain"), ("new", "encrypted"), ("new", "repo")] {
+        let restored = scene.restore(&format!("--identity {key}.txt --repo ./{repository}"));
+        assert_eq!(restored.unwrap(), after);
+    }
+}
+
+#[test]
 fn a_writer_key_tags_for_one_cluster_and_cannot_decrypt() {
     let scene = Scene::new();
     let printed = scene.run(&format!("init --print-writer-key {KEY}")).ok().stdout;
@@ -284,6 +338,19 @@ fn a_writer_key_tags_for_one_cluster_and_cannot_decrypt() {
     let genuine = scene.capture("genuine", &writer);
     assert_eq!(scene.restore(KEY).unwrap(), genuine);
     scene.restore("--identity writer.txt").unwrap_err().code_is(2);
+    let backup = scene.back_up("--writer-key writer.txt --repo ./alone").done().json();
+    assert!(backup["results"][0]["manifest"]["encryption"].is_object(), "{backup}");
+    let secret = printed.lines().nth(1).unwrap();
+    for flag in ["--writer-key", "--identity", "--recipient"] {
+        let pasted = scene.back_up(&format!("{flag} {secret}")).code_is(2);
+        assert!(!pasted.stderr.contains(&secret[25..60]), "{flag} shows the key");
+    }
+    let config = "repositories:\n  - {name: main, url: ./repo, writer-keys: [gone.txt]}\n\
+                  clusters:\n  - {name: prod, endpoints: ['127.0.0.1:1'], schedule: '@daily'}\n";
+    fs::write(scene.path("config.yaml"), config).unwrap();
+    let configured = "--config config.yaml --repo main";
+    scene.back_up(configured).code_is(2).stderr_has(&["gone.txt"]);
+    scene.run(&format!("prune --keep-last 1 {configured}")).code_is(2).stderr_has(&["gone.txt"]);
     let other_public = create_key(&scene.cluster, "other.txt");
     scene.back_up(&format!("{other_public} --writer-key writer.txt")).code_is(2);
     let other_name = scene.back_up(&format!("{writer} --cluster other --repo ./second"));
@@ -439,4 +506,17 @@ fn seeded_forgeries_give_genuine_data_or_a_refusal() {
         }
     }
     assert!(restored >= 10 && refused >= 10, "{restored} restored, {refused} refused");
+}
+
+#[test]
+fn stored_tags_and_adopted_data_of_1_2_0_restore() {
+    let scene = Scene::new();
+    let archive = testbed::fixtures::fixture("authenticated.tar.gz");
+    Tool::new("tar").run(["-xf".as_ref(), &*archive, "-C".as_ref(), scene.cluster.folder()]).ok();
+    let key = "AGE-SECRET-KEY-1GFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPQ4EGAEX";
+    fs::write(scene.path("key.txt"), format!("{REQUIRE}{key}\n")).unwrap();
+    for (revision, writer) in [(2, "old"), (4, "old"), (5, "new"), (7, "new")] {
+        let owner = scene.restore(&format!("{KEY} --at revision:{revision}")).unwrap();
+        assert_eq!(owner, format!("{writer}-{revision}"));
+    }
 }

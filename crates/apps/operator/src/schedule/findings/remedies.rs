@@ -139,8 +139,9 @@ mod tests {
     use strum::VariantArray;
 
     /// The findings whose hints are the same in every front end.
-    const WITH_OWN_HINT: [FindingKind; 5] = [
+    const WITH_OWN_HINT: [FindingKind; 6] = [
         FindingKind::RepositoryError,
+        FindingKind::Unauthenticated,
         FindingKind::DrillUnreadable,
         FindingKind::EncryptionKeyMissing,
         FindingKind::IncludeMissing,
