@@ -34,8 +34,8 @@ use std::{
 /// Show whether each cluster is protected
 ///
 /// Prints what a restore would lose now, the last backup, verification and drill,
-/// and what needs attention. Needs no private key. With a config file or
-/// --endpoints, compares each running cluster with its backups; otherwise uses
+/// and what needs attention. Needs a key only to authenticate. With a config file
+/// or --endpoints, compares each running cluster with its backups; otherwise uses
 /// the writers' reports. Exits with 1 if a cluster is not protected, with 3 if
 /// the cause is damage, and with 4 if a repository is unreachable.
 ///

@@ -184,7 +184,8 @@ impl TagKeys {
         }
     }
 
-    /// Whether there are writer keys, but none for this cluster, so that its data would go untagged.
+    /// Whether there are writer keys, but none for this cluster, so that its data would go
+    /// untagged.
     pub fn lacks_writer_key(&self, cluster: &str) -> bool {
         self.identities.is_empty()
             && !self.writer_keys.is_empty()

@@ -17,7 +17,8 @@ impl HistoryAccess {
         options: backup::Options,
         interrupted: impl Future<Output = ()>,
     ) -> Result<Option<Manifest>, HistoryError> {
-        // The result gets the target's tags, so its parts must be authenticated with those keys too.
+        // The result gets the target's tags, so its parts must be authenticated with those keys
+        // too.
         let mut keys = self.repository.keys().clone();
         keys.extend(&target.encoding.tag_keys);
         let access = Self { repository: self.repository.clone().with_keys(&keys), ..self.clone() };

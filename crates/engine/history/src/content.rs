@@ -32,8 +32,8 @@ pub struct BlockContent {
     /// Samples that were taken while the block was open. Earlier releases neither write nor read them.
     #[prost(message, repeated, tag = "3")]
     pub cluster_states: Vec<ClusterState>,
-    /// The ID of the etcd cluster whose revisions these are, or 0 if it is not recorded. Field 4 has
-    /// the tags.
+    /// The ID of the etcd cluster whose revisions these are, or 0 if it is not recorded. Field 4
+    /// has the tags.
     #[prost(uint64, tag = "5")]
     pub cluster_id: u64,
 }

@@ -1,4 +1,5 @@
-//! Tagged records that vouch for data without tags: that of earlier releases, and what a user accepts.
+//! Tagged records that vouch for data without tags: that of earlier releases, and what a user
+//! accepts.
 //!
 //! ```text
 //!   <cluster>/anew/<digest>.adopted-backups     {"format":1,"digests":[…],"tags":[…]}

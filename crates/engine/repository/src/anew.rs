@@ -13,10 +13,11 @@
 //! `<member ID>.rolled-back` records that a user has rolled back the restore that created this
 //! member. The return to the earlier data is then not a loss. Earlier releases ignore it too.
 //!
-//! Where tags are required, a confirmation counts only if an [adoption](crate::adoption) record lists it.
+//! Where tags are required, a confirmation counts only if an [adoption](crate::adoption) record
+//! lists it.
 //!
-//! The notes of [pruned](crate::prune) backups and the [adoption](crate::adoption) records are stored
-//! here as well, so that they need no listing of their own.
+//! The notes of [pruned](crate::prune) backups and the [adoption](crate::adoption) records are
+//! stored here as well, so that they need no listing of their own.
 
 use crate::{
     BackupId, ClusterName, Manifest,

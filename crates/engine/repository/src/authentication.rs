@@ -1,9 +1,9 @@
 //! Decides whether a backup was written by a holder of the cluster's key.
 //!
 //! A cluster *requires* tags once any of its data has a valid one, or if the key says so. A listing
-//! then sets every other backup aside, before it judges lineage. Such a backup is not damaged: it may
-//! be from an earlier release, or from a host without the writer key. [Adoption](crate::adoption)
-//! makes it count, and [`crate::history`] has the same rule for blocks.
+//! then sets every other backup aside, before it judges lineage. Such a backup is not damaged: it
+//! may be from an earlier release, or from a host without the writer key.
+//! [Adoption](crate::adoption) makes it count, and [`crate::history`] has the same rule for blocks.
 
 use crate::{
     ClusterName, Manifest, Repository,

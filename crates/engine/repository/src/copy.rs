@@ -13,7 +13,8 @@
 //! * What is there already is skipped, so a copy that was cut goes on by being run again.
 //! * Stored bytes are copied as they are, and their SHA-256 must be the manifest's. Where the destination wants
 //!   other recipients, the content is proved instead, compressed anew and encrypted to them.
-//! * Tags are copied with the bytes. A copy that is encoded again is tagged only if its original is authenticated.
+//! * Tags are copied with the bytes. A copy that is encoded again is tagged only if its original is
+//!   authenticated.
 //! * One backup that cannot be copied does not keep the others, unless the destination cannot be reached.
 //!
 //! Clearing what a broken copy left opens a door that was closed to it. If that copy was not dead but slept through
@@ -116,8 +117,8 @@ pub struct CopyReport {
     pub pins_failed: Vec<(String, RepositoryError)>,
     /// Backups that were there before, and are not encrypted to the keys of the options.
     pub with_other_keys: Vec<BackupId>,
-    /// Backups of the destination that the tagged copies set aside. They may be earlier copies, or a
-    /// stranger's, so only the user can adopt them.
+    /// Backups of the destination that the tagged copies set aside. They may be earlier copies, or
+    /// a stranger's, so only the user can adopt them.
     pub unauthenticated: Vec<UnauthenticatedBackup>,
     /// A loss that the destination shows because it has backups which the source no longer knows.
     pub loss_in_destination: Option<FallenRevision>,

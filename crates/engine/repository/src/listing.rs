@@ -385,8 +385,8 @@ impl Repository {
         })
     }
 
-    /// Reads the manifests of the backups whose names match. Unreadable ones are omitted, and so are
-    /// untagged ones next to tagged ones.
+    /// Reads the manifests of the backups whose names match. Unreadable ones are omitted, and so
+    /// are untagged ones next to tagged ones.
     pub(crate) async fn read_matching_manifests(
         &self,
         cluster: &ClusterName,

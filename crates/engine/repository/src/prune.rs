@@ -13,8 +13,8 @@
 //! * Objects of generations before the one that counts go, as long as that one is whole.
 //! * The points before [losses](crate::lineage) are pinned before anything is deleted.
 //! * History keeps the backups that it needs, whatever else the policy says.
-//! * Backups that are not [authenticated](crate::authentication) stay, and displace no others. Once any have
-//!   tags, pruning needs a key that checks them.
+//! * Backups that are not [authenticated](crate::authentication) stay, and displace no others. Once
+//!   any have tags, pruning needs a key that checks them.
 //! * What cannot be read stays, and so does everything while a pin cannot be read.
 
 mod error;
@@ -211,7 +211,8 @@ impl PrunePlan {
         &self.listing
     }
 
-    /// Keeps what the policy keeps of the authenticated backups, and the history that the others need.
+    /// Keeps what the policy keeps of the authenticated backups, and the history that the others
+    /// need.
     async fn of(
         repository: &Repository,
         listing: Listing,

@@ -397,8 +397,8 @@ pub struct RepositorySettings {
     /// their stored checksums. Taking backups needs none if `recipients` is set.
     #[serde(default, deserialize_with = "emptied::or_default")]
     pub identities: Vec<PathBuf>,
-    /// Files with writer keys, which authenticate backups on a host without `identities`, and cannot
-    /// decrypt them. `lifeboat init --print-writer-key` creates one.
+    /// Files with writer keys, which authenticate backups on a host without `identities`, and
+    /// cannot decrypt them. `lifeboat init --print-writer-key` creates one.
     #[serde(default, deserialize_with = "emptied::or_default")]
     pub writer_keys: Vec<PathBuf>,
     /// File with the passphrase for `identities`.

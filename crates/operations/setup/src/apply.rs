@@ -74,8 +74,8 @@ impl SetupPlan {
         applied.map_err(|error| if is_interrupted() { SetupError::Interrupted } else { error })
     }
 
-    /// Makes the key files and the sheet reject untagged data, once earlier data is adopted. Returns
-    /// true if that has changed a private key of which the user already has copies.
+    /// Makes the key files and the sheet reject untagged data, once earlier data is adopted.
+    /// Returns true if that has changed a private key of which the user already has copies.
     pub async fn require_authentication(&mut self) -> Result<bool, SetupError> {
         if !may_require_tags(&self.repositories, &self.cluster).await? {
             return Ok(false);

@@ -27,7 +27,8 @@ pub(crate) fn install_writer_key(
     Ok((!is_installed).then(|| Change::Write(FileContent::secret(WRITER_KEY_FILE, &text))))
 }
 
-/// Whether the host has a key, and requiring tags would set aside no backup that is still to be adopted.
+/// Whether the host has a key, and requiring tags would set aside no backup that is still to be
+/// adopted.
 pub(crate) async fn may_require_tags(
     repositories: &[RepositorySettings],
     cluster: &ClusterName,
@@ -52,7 +53,8 @@ pub(crate) async fn may_require_tags(
     Ok(true)
 }
 
-/// Returns the text of a key file with the comment that requires tags, or `None` if it needs no change.
+/// Returns the text of a key file with the comment that requires tags, or `None` if it needs no
+/// change.
 pub(crate) fn mark_key_file(path: &Path) -> Option<Zeroizing<String>> {
     let text = read_text(path).ok()?;
     // A file with a passphrase cannot take a comment.

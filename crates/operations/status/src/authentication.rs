@@ -9,8 +9,8 @@ use units::Revision;
 /// Reports the backups that are set aside. `latest` is the base of the latest point, the point's
 /// revision, and its time.
 ///
-/// Nothing tells a forgery from a backup of a host that does not tag yet. One that claims to be from
-/// a known host is therefore only a warning, as long as `latest` need not ask about it.
+/// Nothing tells a forgery from a backup of a host that does not tag yet. One that claims to be
+/// from a known host is therefore only a warning, as long as `latest` need not ask about it.
 pub(crate) fn check_backups(
     listing: &Listing,
     latest: Option<(&ListedBackup, Revision, Timestamp)>,

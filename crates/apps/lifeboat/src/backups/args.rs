@@ -161,8 +161,8 @@ impl ChosenRepository {
         Ok(Repository::open(self.store.clone()).await?.with_keys(&keys))
     }
 
-    /// The keys that tag and authenticate its data. Listing and writing need no private key, so only
-    /// one that the user has named must be readable.
+    /// The keys that tag and authenticate its data. Listing and writing need no private key, so
+    /// only one that the user has named must be readable.
     pub(crate) fn tag_keys(&self, args: &IdentityArgs) -> Result<TagKeys, Failure> {
         let mut keys =
             self.settings.as_ref().map(|it| it.encoding.tag_keys.clone()).unwrap_or_default();

@@ -46,8 +46,8 @@ use std::{
 /// schedule, so this needs no timer.
 const LISTING_AGE_MAX: SignedDuration = SignedDuration::from_hours(1);
 
-/// The same while the cluster is not protected, so that a remedy shows soon. Otherwise, the backups'
-/// names are read this often.
+/// The same while the cluster is not protected, so that a remedy shows soon. Otherwise, the
+/// backups' names are read this often.
 const UNPROTECTED_LISTING_AGE_MAX: SignedDuration = SignedDuration::from_mins(5);
 
 /// How many workers may be busy with a first listing, which reads all history, or with repeating

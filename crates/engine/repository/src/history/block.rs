@@ -182,7 +182,7 @@ impl Block {
             && self.recipients_sum != sum_recipients(backup.expected_db().recipients)
     }
 
-    /// Whether both are the same but for their keys and tags, as far as that can be told without any.
+    /// Whether both are the same but for their keys and tags, judged without a key.
     pub(super) fn is_copy_of(&self, other: &Self) -> bool {
         self.index == other.index
             && self.content_bytes.abs_diff(other.content_bytes).is_multiple_of(TAG_FIELD_BYTES)

@@ -1,6 +1,7 @@
 //! The tags of a block. They precede its content as protobuf fields, which earlier releases skip.
 //!
-//! A block without content has no tag. It only says that a capture ran, and adds nothing to a replay.
+//! A block without content has no tag. It only says that a capture ran, and adds nothing to a
+//! replay.
 
 use super::{Block, BlockIndex};
 use crate::{

@@ -345,12 +345,19 @@ fn a_writer_key_tags_for_one_cluster_and_cannot_decrypt() {
         let pasted = scene.back_up(&format!("{flag} {secret}")).code_is(2);
         assert!(!pasted.stderr.contains(&secret[25..60]), "{flag} shows the key");
     }
-    let config = "repositories:\n  - {name: main, url: ./repo, writer-keys: [gone.txt]}\n\
-                  clusters:\n  - {name: prod, endpoints: ['127.0.0.1:1'], schedule: '@daily'}\n";
+    let config = format!(
+        "repositories:\n- {{name: main, url: {}, writer-keys: [{}]}}\n\
+         clusters:\n- {{name: prod, endpoints: ['{}'], schedule: '@daily', repositories: [main]}}\n",
+        scene.path("repo").display(),
+        scene.path("gone.txt").display(),
+        scene.cluster.endpoints(),
+    );
     fs::write(scene.path("config.yaml"), config).unwrap();
     let configured = "--config config.yaml --repo main";
-    scene.back_up(configured).code_is(2).stderr_has(&["gone.txt"]);
-    scene.run(&format!("prune --keep-last 1 {configured}")).code_is(2).stderr_has(&["gone.txt"]);
+    for command in ["backup", "prune --keep-last 1"] {
+        let refused = scene.run(&format!("{command} {configured}"));
+        refused.code_is(2).stderr_has(&["cannot read", "gone.txt"]);
+    }
     let other_public = create_key(&scene.cluster, "other.txt");
     scene.back_up(&format!("{other_public} --writer-key writer.txt")).code_is(2);
     let other_name = scene.back_up(&format!("{writer} --cluster other --repo ./second"));
