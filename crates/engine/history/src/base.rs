@@ -4,12 +4,30 @@ use crate::{
     HistoryAccess, HistoryError, ProofOptions, ProofOutcome, run_blocking, state::ReplayPurpose,
 };
 use backup::{Job, RunPulse, Source, Watcher};
-use repository::Manifest;
+use repository::{
+    Manifest,
+    history::{RevisionRange, TimelineId},
+};
 use snapshot::DigestRule;
 use std::sync::Arc;
-use tokio::sync::SemaphorePermit;
+use tokio::sync::{Semaphore, SemaphorePermit};
+
+/// A decoder in the blocking pool waits for file reads in the same pool. Too many at once would
+/// fill a bounded pool and deadlock.
+static REPLAYS: Semaphore = Semaphore::const_new(8);
 
 impl HistoryAccess {
+    /// Reads these revisions, and fails if any is not authenticated, or cannot be read.
+    pub async fn authenticate(
+        &self,
+        timeline: TimelineId,
+        revisions: RevisionRange,
+    ) -> Result<(), HistoryError> {
+        let _turn = REPLAYS.acquire().await;
+        self.read_changes(timeline, revisions, |reader| reader.visit(|_, _, _| Ok(()))).await?;
+        Ok(())
+    }
+
     /// Proves the newest history and stores its last proved state as a backup, unless the newest base has that already.
     pub async fn make_base(
         &self,
@@ -38,9 +56,6 @@ impl HistoryAccess {
     }
 
     pub(crate) async fn replay_next_base(&self) -> Result<Option<Source>, HistoryError> {
-        // A decoder in the blocking pool waits for file reads in the same pool. Too many at once
-        // would fill a bounded pool and deadlock.
-        static REPLAYS: tokio::sync::Semaphore = tokio::sync::Semaphore::const_new(8);
         let _turn = REPLAYS.acquire().await;
         let report = self.verify(ProofOptions { again: false, record: true }).await?;
         let (catalog, listing) = self.list().await?;
@@ -57,6 +72,13 @@ impl HistoryAccess {
             {
                 return Err(HistoryError::Unreadable { missing: *missing, why: why.clone() });
             }
+        }
+        let is_on_the_way = |(timeline, error): &(TimelineId, HistoryError)| {
+            matches!(error, HistoryError::Unauthenticated { missing, .. }
+                if *timeline == stretch.timeline.start.id && missing.last > base.etcd.revision)
+        };
+        if let Some((_, error)) = report.unauthenticated.into_iter().find(is_on_the_way) {
+            return Err(error);
         }
         let proved = report.results.iter().filter(|(timeline, _, outcome)| {
             *timeline == stretch.timeline.start.id && *outcome == ProofOutcome::Proved

@@ -110,6 +110,7 @@ async fn run(
         spool,
         guarded_id: RefCell::default(),
         would_expose: Cell::new(false),
+        is_history_authenticated: Cell::new(false),
         last_stored: watch::Sender::default(),
         repository_id: job.known_repository.clone().map(OnceCell::from).unwrap_or_default(),
         was_marker_missing: Cell::new(false),
@@ -147,6 +148,8 @@ struct Capture<'j> {
     guarded_id: RefCell<Option<String>>,
     /// Whether that check has failed since, because the cluster's backups are now encrypted.
     would_expose: Cell<bool>,
+    /// Whether the history since the latest base was checked, and only this capture has added to it.
+    is_history_authenticated: Cell<bool>,
     /// The latest uploaded segment, which shows whether new objects are locked.
     last_stored: watch::Sender<Option<SegmentName>>,
     /// The id of the repository, once it is known. None is made in its place if it is gone.

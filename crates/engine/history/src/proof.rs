@@ -54,6 +54,8 @@ pub struct ProofReport {
     pub results: Vec<(TimelineId, RevisionRange, ProofOutcome)>,
     /// Holes, damage that costs no revision, and verdicts that could not be noted.
     pub warnings: Vec<String>,
+    /// Where history is not authenticated. Each is among the warnings too.
+    pub unauthenticated: Vec<(TimelineId, HistoryError)>,
 }
 
 impl ProofReport {
@@ -144,9 +146,8 @@ impl HistoryAccess {
                 || revisions.subtract(&damaged) != [revisions];
             let is_newest = next.is_none() && newest == Some(last);
             if !revisions.is_empty() && (options.again || is_newest || !is_judged) {
-                let findings = self
-                    .prove_interval(timeline, base, next, revisions, options, &mut report.warnings)
-                    .await;
+                let findings =
+                    self.prove_interval(timeline, base, next, revisions, options, report).await;
                 let is_sound = findings.as_ref().is_ok_and(|findings| {
                     !findings.iter().any(|(_, outcome)| matches!(outcome, ProofOutcome::Damaged(_)))
                 });
@@ -250,7 +251,7 @@ impl HistoryAccess {
         next: Option<&Manifest>,
         revisions: RevisionRange,
         options: ProofOptions,
-        warnings: &mut Vec<String>,
+        report: &mut ProofReport,
     ) -> Result<Findings, HistoryError> {
         let source = SegmentSource::All(timeline);
         let (database, mut summary, _) = match self
@@ -263,13 +264,14 @@ impl HistoryAccess {
             }
             // That is no damage, and the revisions before it can still be verified.
             Err(error @ HistoryError::Unauthenticated { missing, .. }) => {
-                warnings.push(error.to_string());
+                report.warnings.push(error.to_string());
+                report.unauthenticated.push((timeline.start.id, error));
                 let before = RevisionRange { last: missing.after, ..revisions };
                 if before.is_empty() {
                     return Ok(Vec::new());
                 }
                 return Box::pin(
-                    self.prove_interval(timeline, base, None, before, options, warnings),
+                    self.prove_interval(timeline, base, None, before, options, report),
                 )
                 .await;
             }
@@ -279,7 +281,7 @@ impl HistoryAccess {
                     && let Err(failure) =
                         self.repository.note_shared_timeline(&self.cluster, timeline.start.id).await
                 {
-                    warnings.push(format!(
+                    report.warnings.push(format!(
                         "cannot save the verification results in the repository: {failure}"
                     ));
                 }
@@ -291,7 +293,7 @@ impl HistoryAccess {
             }
             Err(error) => return Err(error),
         };
-        warnings.append(&mut summary.damage);
+        report.warnings.append(&mut summary.damage);
         // The next base covers only the revisions since its last compaction.
         if let Some(compacted) = next.map(|next| next.etcd.hash_kv.compact_revision)
             && compacted > revisions.after

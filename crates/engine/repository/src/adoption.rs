@@ -31,6 +31,10 @@ pub(crate) const HISTORY_SUFFIX: &str = ".adopted-history";
 
 const ADOPTION: &str = "adoption";
 
+/// A record with this digest vouches for nothing. It keeps tags required when the tagged backups
+/// are gone, as after a prune by an earlier release.
+const MARKER: Digest = [0; 16];
+
 /// A longer list is split into several records.
 const RECORD_DIGESTS_MAX: usize = 100_000;
 
@@ -186,7 +190,12 @@ impl Repository {
         self.store_records(cluster, &digests, BACKUPS_SUFFIX, keys).await
     }
 
-    /// Keeps the listing's confirmations authenticated when its data gets the keys of `encoding`.
+    /// Records that the cluster has tagged backups. Repeating it stores nothing.
+    pub async fn mark_tagged(&self, cluster: &ClusterName) -> Result<(), RepositoryError> {
+        self.store_records(cluster, &[MARKER], BACKUPS_SUFFIX, &self.cluster_keys(cluster)).await
+    }
+
+    /// Keeps tags required, and the listing's confirmations authenticated, when its data gets the keys of `encoding`.
     pub async fn carry_confirmations(
         &self,
         listing: &Listing,
@@ -196,6 +205,7 @@ impl Repository {
             return Ok(());
         }
         let keys = self.keys_for_rewrite(&listing.cluster, encoding);
+        self.store_records(&listing.cluster, &[MARKER], BACKUPS_SUFFIX, &keys).await?;
         self.adopt_confirmations(&listing.cluster, &listing.list_confirmations(), &keys).await
     }
 

@@ -140,6 +140,9 @@ pub struct CheckRecord {
     /// Whether a backup or the history could not be checked.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub incomplete: bool,
+    /// Whether the check found history that is not authenticated.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub history_unauthenticated: bool,
     /// Whether the check found damaged history.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub history_damaged: bool,
@@ -165,6 +168,7 @@ impl CheckRecord {
             damaged,
             keyless: false,
             incomplete: false,
+            history_unauthenticated: false,
             history_damaged: false,
             history_checksummed: Vec::new(),
         }

@@ -185,6 +185,7 @@ impl VerifyPlan<'_> {
         report.is_checksums_only =
             !record.checksummed.is_empty() || !record.history_checksummed.is_empty();
         record.keyless = self.is_keyless || report.is_checksums_only;
+        record.history_unauthenticated = !report.history.unauthenticated.is_empty();
         record.history_damaged = !report.damaged_history.is_empty();
         record.incomplete =
             report.failure().is_some() || matches!(request.scope, VerifyScope::Suspect(_));

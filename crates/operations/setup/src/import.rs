@@ -17,7 +17,7 @@ use futures::{
 };
 use jiff::Timestamp;
 use repository::{
-    BackupId, ClusterName, Manifest, Newness, Repository, RepositoryError,
+    BackupId, ClusterName, Manifest, Newness, RepositoryError,
     lease::Terms,
     retention::{Policy, RetentionCandidate, Soundness, decide_all},
 };
@@ -27,7 +27,7 @@ use std::{
     path::{Path, PathBuf},
     time::Duration,
 };
-use stores::{Store, WhileWaiting};
+use stores::WhileWaiting;
 use units::Revision;
 
 /// How long an import waits for a scheduled backup that is running.
@@ -141,11 +141,8 @@ impl SnapshotImport {
     ) -> LocalBoxFuture<'a, Result<(), SetupError>> {
         Box::pin(async move {
             let interrupted = interrupted.shared();
-            let access = RepositoryAccess::open_without_identities(
-                &self.repository,
-                WhileWaiting::default(),
-            )?;
-            let mut stored = self.list_stored(&access.store).await?;
+            let access = RepositoryAccess::open(&self.repository, WhileWaiting::default())?;
+            let mut stored = self.list_stored(&access).await?;
             for found in &self.files.files {
                 let path = &found.path;
                 let examining = self.examine(found, watcher).boxed_local();
@@ -198,8 +195,8 @@ impl SnapshotImport {
         )))
     }
 
-    async fn list_stored(&self, store: &Store) -> Result<Vec<Manifest>, SetupError> {
-        let listing = match Repository::open(store.clone()).await {
+    async fn list_stored(&self, access: &RepositoryAccess) -> Result<Vec<Manifest>, SetupError> {
+        let listing = match access.open_repository().await {
             Err(RepositoryError::NotARepository { .. }) => return Ok(Vec::new()),
             opened => opened?.backups(&self.cluster).await?,
         };

@@ -137,7 +137,7 @@ pub(crate) fn check_vanished(
         checks.flat_map(|it| it.verified.iter().chain(&it.checksummed)).copied().collect();
     gone.extend(manifests.filter(|it| is_recent(it.finished)).filter_map(|it| it.previous));
     gone.retain(|id| {
-        listing.get(*id).is_none()
+        listing.list_all().all(|backup| backup.id() != *id)
             && !listing.pruned.contains(id)
             && listing.unreadable.iter().all(|folder| folder.id != *id)
             && listing.checks.iter().all(|check| !check.damaged.contains(id))

@@ -8,13 +8,13 @@
 //! verification to find.
 
 use crate::{ClusterFacts, Finding, FindingKind, backups, files, history::advise_new_base};
-use ::history::advise_unauthenticated;
+use ::history::{HistoryAccess, HistoryError, advise_unauthenticated};
 use advice::{Explain, advise};
 use etcd_live::one_line;
 use futures::{StreamExt, TryStreamExt, future::join_all, stream};
 use jiff::Timestamp;
 use repository::{
-    BackupId, Manifest, Repository, RepositoryError,
+    BackupId, ClusterName, Manifest, Repository, RepositoryError,
     drills::DrillCause,
     history::{
         Block, BlockCheck, BlockError, EMPTY_BLOCK_BYTES, ListedSegment, RevisionRange,
@@ -79,6 +79,10 @@ impl Sample {
             let opens_all = repository.store().is_directory()
                 || has_failed_to_read(facts, stretch.last_base().manifest.started);
             sample.read_history(repository, stretch, opens_all).await;
+            if sample.unauthenticated.is_none() {
+                sample.unauthenticated =
+                    Box::pin(authenticate_all(repository, facts, stretch)).await;
+            }
         }
         sample
     }
@@ -130,13 +134,7 @@ impl Sample {
                 Ok(())
             }
             Err(HistoryFault::Unauthenticated(name, first)) => {
-                let message = format!(
-                    "history is not authenticated at revision {first} (segment {name}): it is from \
-                     a host with an earlier release or without the writer key, or from a stranger"
-                );
-                let help = advise_unauthenticated(&base.cluster, name, Revision(first.0 - 1));
-                self.unauthenticated =
-                    Some(Finding::problem(FindingKind::Unauthenticated, message, help));
+                self.unauthenticated = Some(report_unauthenticated(&base.cluster, name, first));
                 Ok(())
             }
             Err(HistoryFault::Damaged(name, error)) => {
@@ -152,6 +150,46 @@ impl HistoryFault {
     fn is_missing(&self) -> bool {
         matches!(self, Self::Unreadable(RepositoryError::Store(error)) if error.is_not_found())
     }
+}
+
+/// Reads all history after the latest base, if a drill or a verification has given cause.
+async fn authenticate_all(
+    repository: &Repository,
+    facts: &ClusterFacts,
+    stretch: &Stretch<'_>,
+) -> Option<Finding> {
+    let base = &stretch.last_base().manifest;
+    let drill = facts.drills.last_drill().filter(|drill| drill.started >= base.started);
+    let mut checks = facts.listing.checks.iter().filter(|check| check.at >= base.started);
+    let has_cause = drill.is_some_and(|drill| drill.cause.is_some())
+        || checks.any(|check| check.history_unauthenticated);
+    let needed = RevisionRange { after: base.etcd.revision, ..stretch.revisions };
+    let identities = repository.keys().identities().clone();
+    if !has_cause || !facts.listing.requires_tags || needed.is_empty() || identities.is_empty() {
+        return None;
+    }
+    let access = HistoryAccess::new(
+        repository.clone(),
+        base.cluster.clone(),
+        identities,
+        std::env::temp_dir(),
+    );
+    match access.authenticate(stretch.timeline.start.id, needed).await {
+        Err(HistoryError::Unauthenticated { cluster, missing, segment }) => {
+            Some(report_unauthenticated(&cluster, *segment, missing.first()))
+        }
+        // The sample and the verification report other faults.
+        _ => None,
+    }
+}
+
+fn report_unauthenticated(cluster: &ClusterName, segment: SegmentName, first: Revision) -> Finding {
+    let message = format!(
+        "history is not authenticated at revision {first} (segment {segment}): it is from a host \
+         with an earlier release or without the writer key, or from a stranger"
+    );
+    let help = advise_unauthenticated(cluster, segment, Revision(first.0 - 1));
+    Finding::problem(FindingKind::Unauthenticated, message, help)
 }
 
 /// Whether a drill or a verification since that time could not read something.

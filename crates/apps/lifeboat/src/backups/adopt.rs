@@ -5,8 +5,9 @@ use crate::{
     context::block_on,
     interrupt::{Interrupt, block_on_unless},
     output::{self, Format},
-    report::{Exit, Failure},
+    report::{Exit, Failure, help},
 };
+
 use repository::{BackupId, ClusterName, Manifest, adoption::Adoption, history::RevisionRange};
 use serde::Serialize;
 
@@ -41,6 +42,18 @@ impl AdoptRequest<'_> {
             let cluster = one_cluster(&repository, self.cluster).await?;
             let listing = repository.backups(&cluster).await?;
             let adoption = repository.find_unauthenticated(&listing).await?;
+            // They would count as restorable, although this key cannot decrypt them.
+            let described =
+                listing.list_all().map(|backup| listing.describe_unauthenticated(backup));
+            for backup in described.filter(|backup| backup.has_other_keys) {
+                if adoption.backups.contains(&backup.manifest) {
+                    return Err(Failure::new(
+                        Exit::Refused,
+                        format!("nothing was accepted: {backup}"),
+                        help(&backup),
+                    ));
+                }
+            }
             Ok((repository, cluster, adoption))
         })?;
         let plan = describe(&cluster, &adoption);

@@ -237,6 +237,12 @@ fn warn_set_aside(report: &CopyReport, destination: &str, cluster: &ClusterName)
     let Some(first) = report.unauthenticated.first() else { return };
     let count = report.unauthenticated.len();
     warning!("the destination has backups that are set aside ({count}): {first}");
+    if first.has_other_keys {
+        stderr_line!(
+            "help: if they are your earlier copies, run `lifeboat rekey --all` there with the old and the new key"
+        );
+        return;
+    }
     let selection =
         Selection::default().with("repo", [destination]).with("cluster", [cluster.as_str()]);
     let command = selection.complete("`lifeboat confirm --unauthenticated`", &[]);

@@ -40,7 +40,9 @@ fn a_cluster_that_was_encrypted_gets_no_open_backup_unasked() {
     open.backup(&snapshot()).code_is(5).stderr_has(&["is encrypted", "--unencrypted"]);
     assert_eq!(sealed.list()["backups"].as_array().unwrap().len(), 1);
     let file = snapshot();
-    open.run(["backup", "--cluster", "prod", "--unencrypted", "--from-file", text(&file)]).ok();
+    let keyless = ["backup", "--cluster", "prod", "--unencrypted", "--from-file", text(&file)];
+    open.run(keyless).code_is(6).stderr_has(&["this backup is not authenticated"]);
+    assert_eq!(open.list()["backups"].as_array().unwrap().len(), 2);
 }
 
 #[test]

@@ -97,7 +97,8 @@ fn after_a_rekey_only_the_new_keys_open_backups() {
     assert_ne!(foreign.code, Some(3), "a key that does not fit is no damage\n{foreign}");
     foreign.stderr_has(&["identity", "help: "]);
 
-    with_old.run(["rekey", "--all", "--recipient", &new.recipient]).ok();
+    let both = ["--identity", text(&old.identity), "--identity", text(&new.identity)];
+    with_old.run([&["rekey", "--all", "--recipient", &new.recipient][..], &both].concat()).ok();
     assert_eq!(with_new.verify_all().len(), 2);
     let run = with_old.run(["verify", "--all", "--no-record"]);
     assert_ne!(run.code, Some(0), "{run}");

@@ -165,7 +165,9 @@ fn history_is_copied_and_encrypted_anew() {
     let new = Repo { keys: copy.keys, ..old.clone() };
     let originals: Vec<_> =
         list_segments(&old).into_iter().map(|file| (fs::read(&file).unwrap(), file)).collect();
-    let rekey = || old.run(["rekey", "--all", &recipient, "-w", "json"]);
+    let [old_key, new_key] = [&old, &new]
+        .map(|repo| format!("--identity={}", text(&repo.keys.as_ref().unwrap().identity)));
+    let rekey = || old.run(["rekey", "--all", &recipient, &old_key, &new_key, "-w", "json"]);
     rekey().ok();
     // This is what a run leaves that is killed before it deletes.
     originals.iter().for_each(|(bytes, file)| fs::write(file, bytes).unwrap());

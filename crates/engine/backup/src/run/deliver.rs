@@ -108,7 +108,7 @@ impl Delivery<'_, '_> {
             }
         }
         manifest.history = self.find_history_position(&manifest).await;
-        self.link_to_previous(&mut manifest).await?;
+        let follows_tags = self.link_to_previous(&mut manifest).await?;
         super::rotation::record_key_order(self.way, &mut manifest).await;
         self.register(&manifest).await;
         let repository = &self.writer.repository;
@@ -116,6 +116,10 @@ impl Delivery<'_, '_> {
         self.commit(&manifest).await?;
         if !manifest.tags.is_empty() {
             repository.keys().record_tags(manifest.cluster.as_str(), true);
+            if !follows_tags {
+                // The backup is stored, and its own tag has the same effect while it exists.
+                let _ = Box::pin(repository.mark_tagged(&manifest.cluster)).await;
+            }
         }
         Ok(manifest)
     }
@@ -345,8 +349,8 @@ impl Delivery<'_, '_> {
         connector.connect(&endpoint).await.ok()
     }
 
-    /// Records the previous backup, and how this one relates to it.
-    async fn link_to_previous(&self, manifest: &mut Manifest) -> Result<(), TargetError> {
+    /// Records the previous backup, and how this one relates to it. Returns whether that has tags.
+    async fn link_to_previous(&self, manifest: &mut Manifest) -> Result<bool, TargetError> {
         let TargetWriter { repository, lease, .. } = self.writer;
         manifest.previous = lease.last_backup().await;
         let (mut previous, mut same_hash) = (None, None);
@@ -362,7 +366,7 @@ impl Delivery<'_, '_> {
             manifest.conflicts_with = Box::pin(self.find_lost_conflict(manifest, previous)).await;
         }
         Box::pin(repository.record_lineage(manifest, previous.as_deref(), same_hash)).await;
-        Ok(())
+        Ok(previous.is_some_and(|previous| !previous.tags.is_empty()))
     }
 
     /// Returns the backup that this one follows. A tag covers the lineage that a manifest inherits,

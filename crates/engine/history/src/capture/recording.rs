@@ -146,6 +146,10 @@ impl<'c> Recording<'c> {
             observations,
             end: watch::Sender::new(None),
         };
+        let own = capture.last_stored.borrow().map(|segment| segment.revisions.last);
+        if own < Some(recording.resumed_after) {
+            capture.is_history_authenticated.set(false);
+        }
         let is_stopped = Cell::new(false);
         let stopping = async {
             stop.await;

@@ -49,6 +49,7 @@ enum BaseNeed {
     Cluster,
     Keys,
     Tags,
+    HistoryTags,
     Resumed,
     Foreign,
     Age,
@@ -64,6 +65,7 @@ impl BaseNeed {
             Self::Cluster => "the members or the etcd version have changed",
             Self::Keys => "the previous base is encrypted to different recipients",
             Self::Tags => "the previous base is not authenticated",
+            Self::HistoryTags => "the history since the previous base cannot be authenticated",
             Self::Resumed => {
                 "the cluster returned to this timeline after a backup of another timeline"
             }
@@ -214,7 +216,12 @@ impl<'c> Recording<'c> {
         capture.report(CaptureActivity::List, self.unless_ended(Box::pin(noting)).await?);
         let checking = self.follows_foreign_backup(&access, stored, &mut state.confirmed);
         let foreign = self.unless_ended(Box::pin(checking)).await?.then_some(BaseNeed::Foreign);
-        if let Some(need) = self.find_base_need(timeline, survey.listing).or(foreign) {
+        let mut need = self.find_base_need(timeline, survey.listing).or(foreign);
+        if need.is_none() {
+            let checking = self.resumes_untagged_history(&access, stored);
+            need = self.unless_ended(Box::pin(checking)).await?.then_some(BaseNeed::HistoryTags);
+        }
+        if let Some(need) = need {
             if was_backup_pending || self.is_backup_pending() {
                 return Some(NextRound::AfterBackup);
             }
@@ -400,6 +407,33 @@ impl<'c> Recording<'c> {
             (age > self.capture.job.options.base_every && base.etcd.revision < self.last_revision())
                 .then_some(BaseNeed::Age)
         }
+    }
+
+    /// Whether the history that the recording continues is not authenticated. A restore could not
+    /// get past it. Without a private key, any history of another process may be.
+    async fn resumes_untagged_history(
+        &self,
+        access: &HistoryAccess,
+        (timeline, listing): (&TimelineHistory, &Listing),
+    ) -> bool {
+        let (job, is_checked) = (self.capture.job, &self.capture.is_history_authenticated);
+        let Some(base) = timeline.bases(listing).pop() else { return false };
+        // Later revisions are still in this capture's spool.
+        let listed = timeline.last_segment().map_or(Revision::UNSET, |last| last.revisions.last);
+        let (after, last) = (base.manifest.etcd.revision, self.resumed_after.min(listed));
+        if listing.requires_tags && !is_checked.get() && after < last {
+            if job.target.encoding.is_encrypted() && job.identities.is_empty() {
+                return true;
+            }
+            match access.authenticate(self.timeline, RevisionRange { after, last }).await {
+                Err(HistoryError::Unauthenticated { .. }) => return true,
+                Err(error) if error.kind() == FailureKind::StoreUnreachable => return false,
+                // A verification reports damage, and `status` reports other keys.
+                Ok(()) | Err(_) => {}
+            }
+        }
+        is_checked.set(true);
+        false
     }
 
     /// Returns whether a base was stored.

@@ -182,6 +182,43 @@ fn a_strangers_backup_is_set_aside_and_displaces_nothing() {
 }
 
 #[test]
+fn tags_stay_required_when_an_earlier_release_prunes_the_tagged_backups() {
+    let scene = Scene::new();
+    scene.write("genuine");
+    let own = name_of(&scene.back_up(KEY).ok());
+    scene.write("stranger");
+    let forged = name_of(&scene.back_up(&scene.public).code_is(6));
+    fs::remove_dir_all(scene.path(&format!("repo/prod/snapshots/{own}"))).unwrap();
+    scene.restore(KEY).unwrap_err().code_is(5).stderr_has(&[&forged]);
+}
+
+#[test]
+fn a_capture_that_resumes_after_untagged_history_takes_a_base() {
+    for key in [KEY, "--writer-key writer.txt"] {
+        let scene = Scene::new();
+        let printed = scene.run(&format!("init --print-writer-key {KEY}")).ok().stdout;
+        fs::write(scene.path("writer.txt"), printed).unwrap();
+        scene.capture("genuine", key);
+        scene.capture("untagged", &scene.public);
+        let before = scene.list(KEY, "backups");
+        let resumed = RunningCapture::start(&scene.cluster, &format!("--segment-age 1s {key}"));
+        resumed.wait_for_line("the history since the previous base cannot be authenticated");
+        let genuine = scene.write("genuine");
+        scene.wait_until_stored(&resumed, key);
+        resumed.stop();
+        assert_eq!(scene.restore(KEY).unwrap(), genuine);
+
+        // Without that base, the untagged history is in the middle, where no sample shows it.
+
+        for name in scene.list(KEY, "backups").iter().filter(|name| !before.contains(name)) {
+            fs::remove_dir_all(scene.path(&format!("repo/prod/snapshots/{name}"))).unwrap();
+        }
+        scene.run(&format!("verify --all {KEY}")).code_is(6);
+        assert_eq!(scene.find_unauthenticated().unwrap()["severity"], "problem");
+    }
+}
+
+#[test]
 fn an_emptied_repository_is_neither_restored_nor_adopted() {
     let scene = Scene::new();
     scene.write("genuine");
@@ -258,7 +295,7 @@ fn rewriting_keeps_genuine_data_authenticated_and_a_forgery_unauthenticated() {
     let genuine = scene.capture("genuine", KEY);
     let last = scene.cluster.revision();
     scene.capture("stranger", &scene.public);
-    scene.run(&format!("history base {KEY}"));
+    scene.run(&format!("history base {KEY}")).code_is(5).stderr_has(&["not authenticated"]);
     let forged = name_of(&scene.back_up(&scene.public).done());
     let new_public = create_key(&scene.cluster, "new.txt");
     let both = format!("{KEY} --identity new.txt {new_public}");
@@ -274,6 +311,8 @@ fn rewriting_keeps_genuine_data_authenticated_and_a_forgery_unauthenticated() {
     let keys = format!("{KEY} --identity new.txt --repo ./rotated");
     assert!(scene.list(&keys, "unauthenticated").contains(&forged));
     scene.run(&format!("rekey --all {both}")).code_is(6).stderr_has(&[&forged]);
+    let with_new_key = scene.run("confirm --unauthenticated --yes --identity new.txt");
+    with_new_key.code_is(5).stderr_has(&[&forged, "other keys"]);
 
     for repository in ["./repo", "./copy"] {
         let new = format!("--identity new.txt --repo {repository} --accept-loss");
