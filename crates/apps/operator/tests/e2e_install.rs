@@ -102,6 +102,7 @@ const ALLOWED: &[&str] = &[
     "patch etcdbackupschedules/status.lifeboat.dev",
     "patch etcdrestores/status.lifeboat.dev",
     "get secrets",
+    "create secrets",
     "list endpointslices.discovery.k8s.io",
     "get endpoints",
     "get services",
@@ -138,7 +139,8 @@ const ALLOWED: &[&str] = &[
 const REFUSED: &[&str] = &[
     "list secrets",
     "watch secrets",
-    "create secrets",
+    "update secrets",
+    "patch secrets",
     "delete secrets",
     "create backupstores.lifeboat.dev",
     "delete backupstores.lifeboat.dev",
