@@ -209,10 +209,11 @@ fn time_selects_the_import_of_that_time_after_a_manual_restore() {
     host.ssh(&format!(
         "lifeboat init --yes --no-service --repo /srv/init --keep-within 15d --import {DIRECTORY}"
     ));
-    for repository in ["/srv/loop", "/srv/init"] {
+    // The loop has written without a key, and the key from `init` requires tags.
+    for repository in ["/srv/loop", "/srv/init --identity /etc/lifeboat/key.txt"] {
         let get =
             format!("lifeboat inspect get written --repo {repository} --at 'time:2 days ago'");
-        let get = host.try_ssh(&format!("{get} --identity /etc/lifeboat/key.txt")).code_is(6);
+        let get = host.try_ssh(&get).code_is(6);
         assert!(get.stdout.contains("3 days ago"), "{get}");
     }
 }
