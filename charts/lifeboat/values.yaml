@@ -17,6 +17,8 @@ replicas: 1
 watchNamespaces: []
 # Watch only the release's namespace, with no RBAC outside it. An administrator must apply the CRDs.
 namespaced: false
+# Reconcile only the objects with these labels, such as shard=a, so that several releases can divide a fleet.
+selector: ""
 
 crds:
   # Install and upgrade the CRDs with the chart. Uninstall always keeps the CRDs.
@@ -75,7 +77,7 @@ stopGraceSeconds: 20
 logLevel: info
 # json or text.
 logFormat: json
-# Extra arguments for `lifeboat operator`. In a multi-tenant cluster, add --no-ambient-credentials.
+# Extra arguments for `lifeboat operator`.
 extraArgs: []
 # Extra environment variables, for example for a proxy or a cloud identity.
 extraEnv: []
@@ -93,7 +95,8 @@ resources:
   limits: {memory: 512Mi}
 
 serviceAccount:
-  # For a cloud identity (IRSA, workload identity), used by BackupStores without credentials.
+  # For a cloud identity (IRSA, workload identity), used by `store`, ClusterBackupStores and the
+  # BackupStores in this namespace, if they have no credentials.
   annotations: {}
 
 podAnnotations: {}

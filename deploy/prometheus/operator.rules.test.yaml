@@ -4,6 +4,21 @@ rule_files: [rules.yaml]
 evaluation_interval: 1m
 
 tests:
+# A hibernating cluster gets neither backups nor history.
+- interval: 1m
+  input_series:
+  - series: lifeboat_schedule_hibernating{namespace="a", name="asleep"}
+    values: 1x1600
+  - series: lifeboat_schedule_last_success_timestamp_seconds{namespace="a", name="asleep"}
+    values: 0x1600
+  - series: lifeboat_history_recoverable_until_timestamp_seconds{namespace="a", name="asleep"}
+    values: 0x1600
+  - series: lifeboat_history_segment_age_seconds{namespace="a", name="asleep"}
+    values: 10x1600
+  alert_rule_test:
+  - {eval_time: 26h, alertname: LifeboatScheduleStale}
+  - {eval_time: 26h, alertname: LifeboatHistoryBehind}
+
 # Schedules: one that never worked is as bad as one that works no more. 90000 s are 25 hours.
 - interval: 1m
   input_series:

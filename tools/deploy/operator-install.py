@@ -127,7 +127,8 @@ def check_kustomize(folder):
     kinds = {rule for rule in everywhere.rules() if rule[1] == "customresourcedefinitions"}
     check(len(kinds) == 1, "base: definitions are read by name")
     classes = {rule for rule in everywhere.rules() if rule[1].endswith("classes")}
-    check(one.rules() == everywhere.rules() - kinds - classes, "namespaced: the same rights, except to read definitions and classes")
+    fleet = {rule for rule in everywhere.rules() if rule[1].startswith("cluster") or rule[1] == "namespaces"}
+    check(one.rules() == everywhere.rules() - kinds - classes - fleet, "namespaced: the same rights, except for cluster-scoped objects")
     return everywhere
 
 
@@ -149,7 +150,7 @@ def check_coreos(base, folder):
         others = {rule for rule in base.rules() if rule[1] != "customresourcedefinitions"}
         check(one.rules() - set(kinds) == others | added, f"{one.name}: five rights more, and no other")
         names = [definition["metadata"]["name"] for definition in one.of("CustomResourceDefinition")]
-        check(len(names) == 5 and COREOS in names, f"{one.name}: and its definition is there")
+        check(len(names) == 7 and COREOS in names, f"{one.name}: and its definition is there")
         people = [role for role in one.of("ClusterRole") if "aggregate" in str(role["metadata"].get("labels"))]
         both = all("etcd.database.coreos.com" in str(role["rules"]) for role in people)
         check(len(people) == 2 and both, f"{one.name}: who may view or edit a namespace may do so with these objects")
@@ -175,7 +176,7 @@ def check_chart(base):
     check(plain.rules() == base.rules(), "chart, plain: the rights of the base")
     definitions = plain.of("CustomResourceDefinition")
     kept = all(one["metadata"]["annotations"]["helm.sh/resource-policy"] == "keep" for one in definitions)
-    check(len(definitions) == 4 and kept, "chart, plain: four kinds, which uninstall keeps")
+    check(len(definitions) == 6 and kept, "chart, plain: six kinds, which uninstall keeps")
     for one in definitions:
         del one["metadata"]["annotations"]["helm.sh/resource-policy"]
         one["metadata"]["labels"] = {"app.kubernetes.io/name": "lifeboat"}
@@ -203,7 +204,7 @@ def check_chart(base):
 
     full = of_chart("all at once", {
         "image": {"repository": "example.com/lifeboat", "tag": "1.2", "pullSecrets": ["pull"]},
-        "replicas": 2, "parallelBackups": 8, "logLevel": "debug", "spool": {"sizeLimit": "50Gi"},
+        "replicas": 2, "selector": "!shard", "parallelBackups": 8, "logLevel": "debug", "spool": {"sizeLimit": "50Gi"},
         "serviceAccount": {"annotations": {"example.com/role": "backup"}},
         "serviceMonitor": {"enabled": True, "labels": {"release": "prometheus"}},
         "prometheusRule": {"enabled": True}, "dashboard": {"enabled": True},
@@ -217,6 +218,8 @@ def check_chart(base):
     words = deployment["spec"]["template"]["spec"]["containers"][0]["args"]
     name = lease["rules"][1]["resourceNames"][0]
     check(f"--lease={name}" in words, f"chart, all at once: the Lease is {name}")
+    check(full.of("Service")[0]["metadata"]["name"] == name, "chart, all at once: restore pods find the Service by the Lease's name")
+    check("--selector=!shard" in words, "chart, all at once: the selector")
     digest = of_chart("digest", {"image": {"digest": "sha256:" + "0" * 64}})
     digest.check("backup", f"{CHART_REPOSITORY}@sha256:" + "0" * 64)
 
@@ -280,6 +283,11 @@ def check_declared_objects():
     backup = {"runAs": "Job", "storeName": "backups", "cluster": {"name": "a", "statefulSet": {"name": "etcd"}}}
     check(specs["prod/a"] == {"schedule": "@daily", "history": {}, "template": {"spec": backup}}, "chart, declared: the schedule's spec")
     check("helm.sh/hook" not in str(objects), "chart, declared: no hooks for helm template and Argo CD")
+    (allowed,) = of_chart("declared", values).of("ClusterBackupStore")
+    expected = {"url": STORE["url"], "allowedStores": ["prod/backups", "stage/backups"]}
+    check(allowed["spec"] == expected, "chart, declared: its own stores may use the operator's identity")
+    with_secret = {"store": STORE | {"credentials": {"secretName": "s3"}}}
+    check(not of_chart("declared", with_secret).of("ClusterBackupStore"), "chart, declared: a store with a Secret may not")
     page = pathlib.Path("docs/kubernetes/install.md").read_text()
     example = yaml.safe_load(re.findall(r"```yaml\n(.*?)```", page, re.DOTALL)[0].replace("age1…", "age1" + "x" * 58))
     check(len(of_chart("example", example).of(*kinds)) == 2, "chart, declared: the values in install.md")
@@ -300,6 +308,7 @@ def check_refusals():
         (with_schedule(cluster={}), "schedules.a.cluster needs"),
         (with_schedule(cluster={"service": {"name": "etcd", "scheme": "tls"}}), "schedules.a.cluster.service.scheme"),
         (with_schedule(template={"spec": {"deletionPolicy": "Delete"}}), "would delete backups"),
+        ({"store": STORE, "selector": "shard=a"}, "selector"),
         ({"replicas": 0}, "replicas"),
         ({"controlPlane": {"enabled": True, "recipients": ["age1x"]}}, "controlPlane.repository"),
         ({"controlPlane": {"enabled": True, "repository": "s3://b"}}, "controlPlane.recipients"),

@@ -6,12 +6,13 @@ metadata:
   name: lifeboat-operator
 rules:
 # Lifeboat's resources. Schedules create and delete EtcdBackups; EtcdBackups and EtcdRestores get finalizers.
+# The cluster-scoped kinds create, update and delete BackupStores and EtcdBackupSchedules.
 - apiGroups: [lifeboat.dev]
   resources: [backupstores]
-  verbs: [get, list, watch]
+  verbs: [get, list, watch, create, update, delete]
 - apiGroups: [lifeboat.dev]
   resources: [etcdbackupschedules]
-  verbs: [list, watch]
+  verbs: [list, watch, create, update, delete]
 - apiGroups: [lifeboat.dev]
   resources: [etcdbackups]
   verbs: [get, list, watch, create, patch, delete]
@@ -21,11 +22,11 @@ rules:
 - apiGroups: [lifeboat.dev]
   resources: [backupstores/status, etcdbackups/status, etcdbackupschedules/status, etcdrestores/status]
   verbs: [patch]
-# Referenced credentials, certificates and keys. Secrets are read by name and never listed.
-# Backup Jobs and captures get their writer key in a Secret that the operator creates.
+# Referenced credentials, certificates and keys. Without `watch`, which shows changes, they are read on every use.
+# Backup Jobs, captures and some restores get a key in a Secret that the operator creates.
 - apiGroups: [""]
   resources: [secrets]
-  verbs: [get, create]
+  verbs: [get, watch, create]
 # Discover members, and check that they can resolve each other before they are ready.
 - apiGroups: [discovery.k8s.io]
   resources: [endpointslices]
@@ -35,7 +36,7 @@ rules:
   verbs: [get]
 - apiGroups: [apps]
   resources: [statefulsets]
-  verbs: [get]
+  verbs: [get, list]
 # Backup, restore, drill and verification Jobs.
 - apiGroups: [batch]
   resources: [jobs]
@@ -43,7 +44,7 @@ rules:
 - apiGroups: [""]
   resources: [pods]
   verbs: [list, watch]
-# History capture with runAs: Job. Restores also read the Deployment that they suspend.
+# History capture. Restores also read the Deployment that they suspend.
 - apiGroups: [apps]
   resources: [deployments]
   verbs: [get, list, watch, create, update, delete]

@@ -24,6 +24,7 @@ groups:
     expr: |
       time() - (lifeboat_schedule_last_success_timestamp_seconds or lifeboat_schedule_created_timestamp_seconds)
         > STALE_AFTER
+        unless on (namespace, name) lifeboat_schedule_hibernating == 1
     for: 5m
     labels: {severity: critical}
     annotations:
@@ -154,7 +155,9 @@ groups:
       description: Check the operator's log for the objects and the cause.
   - alert: LifeboatHistoryBehind
     # The timestamp is 0 if capture never started or history has no base, so this also fires then.
-    expr: time() - lifeboat_history_recoverable_until_timestamp_seconds > lifeboat_history_segment_age_seconds + 120
+    expr: |
+      time() - lifeboat_history_recoverable_until_timestamp_seconds > lifeboat_history_segment_age_seconds + 120
+        unless on (namespace, name) lifeboat_schedule_hibernating == 1
     for: 5m
     labels: {severity: critical}
     annotations:

@@ -32,9 +32,18 @@
 {{- end }}
 
 {{- if $store }}
+{{- $tenants := list }}
 {{- range $namespace := uniq $storeNamespaces | default (list $home) }}
   {{- $spec := deepCopy (omit $store "name" "namespace") }}
   {{- $declared = append $declared (dict "kind" "BackupStore" "namespace" $namespace "name" $storeName "spec" $spec "path" "store") }}
+  {{- if ne $namespace $.Release.Namespace }}
+    {{- $tenants = append $tenants (printf "%s/%s" $namespace $storeName) }}
+  {{- end }}
+{{- end }}
+{{- /* Whoever installs the chart also gives the operator its identity, so these stores may use it. */}}
+{{- if and $tenants (not $store.credentials) (not (hasPrefix "file:" (toString $store.url))) }}
+  {{- $spec := merge (dict "allowedStores" $tenants) (deepCopy (pick $store "url" "options")) }}
+  {{- $declared = append $declared (dict "kind" "ClusterBackupStore" "namespace" "" "name" (include "lifeboat.name" .) "spec" $spec "path" "store") }}
 {{- end }}
 {{- end }}
 
@@ -47,10 +56,14 @@
 {{- end }}
 {{- end }}
 
+{{- if and $declared .Values.selector (not (hasPrefix "!" .Values.selector)) }}
+  {{- fail "store and schedules have no labels that selector could match: declare them in the release whose selector starts with !" }}
+{{- end }}
+
 {{- $watched := ternary (list .Release.Namespace) .Values.watchNamespaces .Values.namespaced }}
 {{- $objects := dict }}
 {{- range $declared }}
-  {{- if and $watched (not (has .namespace $watched)) }}
+  {{- if and $watched .namespace (not (has .namespace $watched)) }}
     {{- fail (printf "%s is in namespace %s, which the operator does not watch: change %s.namespace, watchNamespaces or namespaced" .path .namespace .path) }}
   {{- end }}
   {{- $_ := include "lifeboat.checkValue" (dict "value" .spec "schema" (get $schemas .kind) "path" .path) }}
@@ -107,14 +120,16 @@ apiVersion: lifeboat.dev/v1alpha1
 kind: {{ .object.kind }}
 metadata:
   name: {{ quote .object.name }}
-  namespace: {{ quote .object.namespace }}
+  {{- with .object.namespace }}
+  namespace: {{ quote . }}
+  {{- end }}
   labels:
     app.kubernetes.io/part-of: lifeboat
     app.kubernetes.io/managed-by: {{ .release.Service }}
   {{- if .hook }}
   annotations:
     helm.sh/hook: {{ .hook }}
-    helm.sh/hook-weight: {{ eq .object.kind "BackupStore" | ternary 0 1 | quote }}
+    helm.sh/hook-weight: {{ hasSuffix "BackupStore" .object.kind | ternary 0 1 | quote }}
     helm.sh/hook-delete-policy: before-hook-creation{{ if .delete }},hook-succeeded{{ end }}
     meta.helm.sh/release-name: {{ quote .release.Name }}
     meta.helm.sh/release-namespace: {{ quote .release.Namespace }}

@@ -42,6 +42,9 @@ spec:
         {{- else if not .Values.namespaced }}
         - --all-namespaces
         {{- end }}
+        {{- with .Values.selector }}
+        - {{ printf "--selector=%s" . | quote }}
+        {{- end }}
         {{- if .Values.coreosCompat }}
         - --coreos-compat
         {{- end }}

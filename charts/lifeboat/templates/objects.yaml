@@ -1,5 +1,5 @@
 {{- /*
-The store and the schedules are ordinary resources, except in the revision that installs the CRDs:
+The store and the schedules are ordinary resources, except in the revision that installs their CRD:
 Helm rejects a resource of an unknown kind before it creates anything. (It would install a crds/
 directory first, but never upgrade it.) That revision creates the objects with hooks, and lists them
 in a ConfigMap, so that the next revision can adopt them.
@@ -9,12 +9,24 @@ in a ConfigMap, so that the next revision can adopt them.
 {{- $objects := include "lifeboat.objects" . | fromJson }}
 {{- $listName := printf "%s-hook-objects" (include "lifeboat.name" .) }}
 {{- $hasKinds := .Capabilities.APIVersions.Has "lifeboat.dev/v1alpha1/EtcdBackupSchedule" }}
-{{- $needsHooks := false }}
-{{- if and $objects .Values.crds.install (not $hasKinds) }}
-  {{- $needsHooks = lookup "v1" "Namespace" "" "kube-system" }}
+{{- $hooked := dict }}
+{{- range $key, $object := $objects }}
+  {{- $hasKind := $.Capabilities.APIVersions.Has (printf "lifeboat.dev/v1alpha1/%s" .kind) }}
+  {{- $needsHook := false }}
+  {{- if and $.Values.crds.install (not $hasKind) }}
+    {{- $needsHook = lookup "v1" "Namespace" "" "kube-system" }}
+  {{- end }}
+  {{- if $needsHook }}
+    {{- $_ := set $hooked $key . }}
+    {{- include "lifeboat.object" (dict "release" $.Release "object" . "hook" "post-install,post-upgrade,post-rollback") }}
+    {{- include "lifeboat.object" (dict "release" $.Release "object" . "hook" "pre-delete" "delete" true) }}
+  {{- else }}
+    {{- include "lifeboat.object" (dict "release" $.Release "object" .) }}
+  {{- end }}
 {{- end }}
 
-{{- if $needsHooks }}
+{{- if $hooked }}
+---
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -22,15 +34,7 @@ metadata:
   namespace: {{ .Release.Namespace }}
   labels: {{- include "lifeboat.labels" . | nindent 4 }}
 data:
-  objects: {{ toJson $objects | quote }}
-  {{- range $objects }}
-    {{- include "lifeboat.object" (dict "release" $.Release "object" . "hook" "post-install,post-upgrade,post-rollback") }}
-    {{- include "lifeboat.object" (dict "release" $.Release "object" . "hook" "pre-delete" "delete" true) }}
-  {{- end }}
-{{- else }}
-  {{- range $objects }}
-    {{- include "lifeboat.object" (dict "release" $.Release "object" .) }}
-  {{- end }}
+  objects: {{ toJson $hooked | quote }}
 {{- end }}
 
 {{- if and .Release.IsUpgrade $hasKinds }}

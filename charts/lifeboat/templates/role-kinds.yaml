@@ -13,6 +13,8 @@ rules:
   - etcdbackups.lifeboat.dev
   - etcdbackupschedules.lifeboat.dev
   - etcdrestores.lifeboat.dev
+  - clusterbackupstores.lifeboat.dev
+  - clusteretcdbackupschedules.lifeboat.dev
   {{- if .Values.coreosCompat }}
   - etcdbackups.etcd.database.coreos.com
   {{- end }}
@@ -22,6 +24,15 @@ rules:
   verbs: [list]
 - apiGroups: [snapshot.storage.k8s.io]
   resources: [volumesnapshotclasses]
+  verbs: [list]
+- apiGroups: [lifeboat.dev]
+  resources: [clusterbackupstores, clusteretcdbackupschedules]
+  verbs: [list]
+- apiGroups: [lifeboat.dev]
+  resources: [clusterbackupstores/status, clusteretcdbackupschedules/status]
+  verbs: [patch]
+- apiGroups: [""]
+  resources: [namespaces]
   verbs: [list]
 ---
 apiVersion: rbac.authorization.k8s.io/v1

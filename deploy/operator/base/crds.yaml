@@ -76,7 +76,7 @@ spec:
                 minimum: 1
                 type: integer
               credentials:
-                description: "Store credentials. Default: the operator's cloud identity (IRSA, workload identity), unless it runs with `--no-ambient-credentials`. A Job uses its pod's identity."
+                description: "Store credentials. Default: the operator's cloud identity (IRSA, workload identity), in its own namespace and through a ClusterBackupStore. A Job uses its pod's identity."
                 properties:
                   secretName:
                     description: >-
@@ -154,7 +154,9 @@ spec:
                   type: string
                 type: array
               backups:
-                description: Number of backups at the last check (every ten minutes).
+                description: >-
+                  Number of backups at the last check (every ten minutes). Without `sync`, only
+                  the clusters that this namespace's objects name are counted.
                 format: int64
                 minimum: 0
                 type: integer
@@ -1297,7 +1299,7 @@ spec:
                 minimum: 0
                 type: integer
               history:
-                description: "Continuous backup for point-in-time recovery (PITR) to any revision or second, for the template's cluster and store. `{}` enables the defaults. Runs in the operator, or with `runAs: Job` in a Deployment with the template's `job` options. Default: disabled."
+                description: "Continuous backup for point-in-time recovery (PITR) to any revision or second, for the template's cluster and store. `{}` enables the defaults. Its Deployment has the template's `job` options. Default: disabled."
                 properties:
                   baseEvery:
                     description: "Take a new base backup when the latest backup reaches this age. Default: `24h`."
@@ -1313,6 +1315,12 @@ spec:
                   maxSpoolSize:
                     description: "Disk space for buffering changes while the store is unavailable. Default: `1GiB`."
                     pattern: ^[0-9]+ ?([kKmMgGtT]i?)?B?$
+                    type: string
+                  runAs:
+                    description: Where a backup is made.
+                    enum:
+                    - Operator
+                    - Job
                     type: string
                   segmentAge:
                     description: "Maximum delay before changes are uploaded, from `1s` to `5m`. Default: `10s`."
@@ -1335,7 +1343,7 @@ spec:
                   not `Protected`.
                 type: boolean
               retention:
-                description: "Retention policy. Applies to all of the cluster's backups in the store, including manual ones and those of other schedules; the stricter policy wins. Default: keep all."
+                description: "Retention policy for this schedule's backups. It never deletes those of other schedules or manual EtcdBackups. Default: keep all."
                 properties:
                   keepDaily:
                     default: 0
@@ -1388,7 +1396,7 @@ spec:
                     minimum: 0
                     type: integer
                   maxTotalSize:
-                    description: "Maximum total stored size of the cluster's backups: `50GiB`."
+                    description: "Maximum total stored size of the schedule's backups: `50GiB`."
                     pattern: ^[0-9]+ ?([kKmMgGtT]i?)?B?$
                     type: string
                   minBackups:
@@ -1924,7 +1932,7 @@ spec:
                   type: object
                 type: array
               conditions:
-                description: "`Ready`: restorable backups are being stored on schedule. `Protected`: the verdict of `lifeboat status`. `Retained`: retention was applied after the last backup. `RevisionFallen`: etcd's revision is below one in an earlier backup or in history. `Recording`: history can restore the latest changes. `CaptureDeployed`: with `runAs: Job`, a Deployment captures history; if false, the operator does. `DrillPassed`, `VerificationPassed`: the result of the last run. `ClusterNameShared`: the store has another cluster's backups under this name. `RestoreReady`: a restore of the StatefulSet could start without preparation."
+                description: "`Ready`: restorable backups are being stored on schedule. `Protected`: the verdict of `lifeboat status`. `Retained`: retention was applied after the last backup. `RevisionFallen`: etcd's revision is below one in an earlier backup or in history. `Recording`: history can restore the latest changes. `CaptureDeployed`: a Deployment captures history; if false, the operator does. `DrillPassed`, `VerificationPassed`: the result of the last run. `ClusterNameShared`: the store has another cluster's backups under this name. `RestoreReady`: a restore of the StatefulSet could start without preparation. `Hibernating`: the StatefulSet has no replicas, and history has all its writes."
                 items:
                   description: A condition of the object.
                   properties:
@@ -2996,6 +3004,1089 @@ spec:
                   - phase
                   type: object
                 type: array
+            type: object
+        required:
+        - spec
+        type: object
+    served: true
+    storage: true
+    subresources:
+      status: {}
+---
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  annotations:
+    lifeboat.dev/schema: "1"
+  labels:
+    app.kubernetes.io/name: lifeboat
+  name: clusterbackupstores.lifeboat.dev
+spec:
+  group: lifeboat.dev
+  names:
+    kind: ClusterBackupStore
+    plural: clusterbackupstores
+    shortNames:
+    - cbst
+    singular: clusterbackupstore
+  scope: Cluster
+  versions:
+  - additionalPrinterColumns:
+    - jsonPath: .spec.url
+      name: Url
+      type: string
+    - jsonPath: .status.conditions[?(@.type=="Ready")].status
+      name: Ready
+      type: string
+    - jsonPath: .status.selected
+      name: Namespaces
+      type: integer
+    - jsonPath: .metadata.creationTimestamp
+      name: Age
+      type: date
+    name: v1alpha1
+    schema:
+      openAPIV3Schema:
+        description: >-
+          A store that an administrator opens to chosen namespaces. Its Secrets are in
+          the operator's namespace, and without `credentials` it uses the operator's cloud
+          identity.
+        properties:
+          spec:
+            description: The desired state.
+            oneOf:
+            - required:
+              - namespaceSelector
+            - required:
+              - allowedStores
+            properties:
+              allowedStores:
+                description: >-
+                  Existing BackupStores, as NAMESPACE/NAME, that may use the operator's cloud
+                  identity while they have this `url` and these `options`. Each reaches every cluster
+                  at that URL.
+                items:
+                  pattern: ^[a-z0-9-]+/[a-z0-9.-]+$
+                  type: string
+                minItems: 1
+                type: array
+              bandwidthLimit:
+                description: "Upload rate limit: `20MiB/s`."
+                pattern: ^[0-9]+ ?([kKMG]i?)?B?(/s)?$
+                type: string
+              ca:
+                description: "CA certificates for the store, as PEM. Default: the system CAs."
+                properties:
+                  key:
+                    description: Key in the Secret.
+                    minLength: 1
+                    type: string
+                  secretName:
+                    description: Secret name, in the same namespace.
+                    minLength: 1
+                    type: string
+                required:
+                - key
+                - secretName
+                type: object
+              compressionLevel:
+                default: 1
+                description: zstd compression level.
+                format: int32
+                maximum: 19
+                minimum: 1
+                type: integer
+              credentials:
+                description: "Store credentials. Default: the operator's cloud identity (IRSA, workload identity), in its own namespace and through a ClusterBackupStore. A Job uses its pod's identity."
+                properties:
+                  secretName:
+                    description: >-
+                      Secret in the same namespace with `access-key-id`, `secret-access-key` and
+                      optionally `session-token`. Names such as `AWS_ACCESS_KEY_ID`, or a `credentials`
+                      file as in `~/.aws`, also work.
+                    minLength: 1
+                    type: string
+                required:
+                - secretName
+                type: object
+              encryption:
+                description: "Encryption keys. Default: no encryption."
+                properties:
+                  identities:
+                    description: >-
+                      Private keys, which also authenticate the backups. If `recipients` is set, only
+                      restores require them, and the `Decryptable` condition reports whether one
+                      matches.
+                    properties:
+                      key:
+                        description: Key in the Secret.
+                        minLength: 1
+                        type: string
+                      secretName:
+                        description: Secret name, in the same namespace.
+                        minLength: 1
+                        type: string
+                    required:
+                    - key
+                    - secretName
+                    type: object
+                  recipients:
+                    description: "Public keys (`age1…`) to encrypt backups to. Never put a private key here: anyone who can read the object can see it. Default: the public keys of `identities`."
+                    items:
+                      pattern: ^age1[a-z0-9]{20,}$
+                      type: string
+                    minItems: 1
+                    type: array
+                type: object
+              namespaceSelector:
+                description: >-
+                  Each of these namespaces gets a BackupStore with this name, at `url`/NAMESPACE.
+                  `{}` selects all.
+                properties:
+                  matchExpressions:
+                    description: Requirements that must all hold.
+                    items:
+                      properties:
+                        key:
+                          description: Label key.
+                          type: string
+                        operator:
+                          description: Comparison.
+                          enum:
+                          - In
+                          - NotIn
+                          - Exists
+                          - DoesNotExist
+                          type: string
+                        values:
+                          description: Label values.
+                          items:
+                            type: string
+                          type: array
+                      required:
+                      - key
+                      - operator
+                      type: object
+                    type: array
+                  matchLabels:
+                    additionalProperties:
+                      type: string
+                    description: Labels that must all be present.
+                    type: object
+                type: object
+              options:
+                additionalProperties:
+                  type: string
+                description: >-
+                  Store options, such as `endpoint`, `region`, `path-style` and `sse`. Options
+                  that refer to files are not allowed.
+                type: object
+              sync:
+                default: false
+                description: >-
+                  Create an EtcdBackup for every backup in the store, for example after losing a
+                  cluster. Deleting these objects does not delete backups.
+                type: boolean
+              unencrypted:
+                default: false
+                description: >-
+                  Without `encryption.recipients`, store unencrypted backups although
+                  `encryption.identities` is set or the latest backup in the store is encrypted.
+                type: boolean
+              url:
+                description: "`s3://bucket/prefix`, `gcs://…`, `azblob://…` or `oss://…`, without credentials. `file:///…` must be under a directory passed to the operator with `--file-stores`."
+                pattern: ^(s3|gcs|azblob|oss|file)://[^@?#]+$
+                type: string
+            required:
+            - url
+            type: object
+          status:
+            description: The state of the objects that this one has created.
+            properties:
+              conditions:
+                description: "`Ready`: every selected namespace has a ready BackupStore, or every selected StatefulSet a protected EtcdBackupSchedule."
+                items:
+                  description: A condition of the object.
+                  properties:
+                    lastTransitionTime:
+                      description: When the status last changed.
+                      format: date-time
+                      type: string
+                    message:
+                      description: Human-readable details. May be empty.
+                      type: string
+                    observedGeneration:
+                      description: The object generation that this condition describes.
+                      format: int64
+                      type: integer
+                    reason:
+                      description: Machine-readable reason for the status.
+                      type: string
+                    status:
+                      description: "`True`, `False` or `Unknown`."
+                      type: string
+                    type:
+                      description: Condition type.
+                      type: string
+                  required:
+                  - lastTransitionTime
+                  - message
+                  - reason
+                  - status
+                  - type
+                  type: object
+                type: array
+                x-kubernetes-list-map-keys:
+                - type
+                x-kubernetes-list-type: map
+              healthy:
+                description: How many of them are ready or protected.
+                format: int64
+                minimum: 0
+                type: integer
+              observedGeneration:
+                description: Object generation that this status describes.
+                format: int64
+                type: integer
+              operatorNamespace:
+                description: Namespace of the operator that manages this object.
+                type: string
+              selected:
+                description: Number of selected namespaces or StatefulSets.
+                format: int64
+                minimum: 0
+                type: integer
+            type: object
+        required:
+        - spec
+        type: object
+    served: true
+    storage: true
+    subresources:
+      status: {}
+---
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  annotations:
+    lifeboat.dev/schema: "1"
+  labels:
+    app.kubernetes.io/name: lifeboat
+  name: clusteretcdbackupschedules.lifeboat.dev
+spec:
+  group: lifeboat.dev
+  names:
+    kind: ClusterEtcdBackupSchedule
+    plural: clusteretcdbackupschedules
+    shortNames:
+    - cebs
+    singular: clusteretcdbackupschedule
+  scope: Cluster
+  versions:
+  - additionalPrinterColumns:
+    - jsonPath: .spec.schedule
+      name: Schedule
+      type: string
+    - jsonPath: .status.conditions[?(@.type=="Ready")].status
+      name: Ready
+      type: string
+    - jsonPath: .status.selected
+      name: Clusters
+      type: integer
+    - jsonPath: .status.healthy
+      name: Protected
+      type: integer
+    - jsonPath: .metadata.creationTimestamp
+      name: Age
+      type: date
+    name: v1alpha1
+    schema:
+      openAPIV3Schema:
+        description: >-
+          Creates an EtcdBackupSchedule for each etcd StatefulSet that has these labels,
+          in its namespace. The cluster's name in the store is NAMESPACE.STATEFULSET. In
+          the names of the cluster's Secrets, `{name}` stands for the StatefulSet's name.
+        properties:
+          spec:
+            description: The desired state.
+            properties:
+              drill:
+                description: "Restore drills: a Job restores a point, starts etcd on it and stores a report. To start one immediately, change the `lifeboat.dev/drill-now` annotation. Default: disabled."
+                properties:
+                  at:
+                    default: latest
+                    description: "What to check: the latest data, or a random choice for each run."
+                    enum:
+                    - latest
+                    - random
+                    type: string
+                  etcdImage:
+                    description: "Image with the cluster's `etcd` version on its PATH. It runs with the store's credentials and private key. Default: the image of `cluster.statefulSet`; required for other clusters."
+                    minLength: 1
+                    type: string
+                  job:
+                    description: "Pod options. Default: `template.spec.job`."
+                    properties:
+                      image:
+                        description: "Container image. Default: the operator's image."
+                        type: string
+                      imagePullSecrets:
+                        description: "Secrets for pulling images. Default with the operator's image: those of the chart's `image.pullSecrets` that exist in this namespace."
+                        items:
+                          description: A Secret with registry credentials.
+                          properties:
+                            name:
+                              description: Secret name, in the same namespace.
+                              minLength: 1
+                              type: string
+                          required:
+                          - name
+                          type: object
+                        type: array
+                      nodeSelector:
+                        additionalProperties:
+                          type: string
+                        description: Node labels required to schedule the pods.
+                        type: object
+                      podAnnotations:
+                        additionalProperties:
+                          type: string
+                        description: Additional pod annotations. The same keys are ignored as in `podLabels`.
+                        type: object
+                      podLabels:
+                        additionalProperties:
+                          type: string
+                        description: >-
+                          Additional pod labels. Keys that Lifeboat and Kubernetes use to find the pods
+                          are ignored.
+                        type: object
+                      resources:
+                        description: Resource requests and limits.
+                        properties:
+                          limits:
+                            additionalProperties:
+                              description: "A quantity, as a string: `\"1\"`, `250m`, `512Mi`."
+                              pattern: ^[0-9]+(\.[0-9]+)?([mkMGTPE]|[KMGTPE]i)?$
+                              type: string
+                            description: Resource limits for each pod.
+                            type: object
+                          requests:
+                            additionalProperties:
+                              description: "A quantity, as a string: `\"1\"`, `250m`, `512Mi`."
+                              pattern: ^[0-9]+(\.[0-9]+)?([mkMGTPE]|[KMGTPE]i)?$
+                              type: string
+                            description: "Resource requests for each pod. Default: the limits."
+                            type: object
+                        type: object
+                      securityContext:
+                        description: "Pod security context. Default user for backups and verification: the image's. For drills: 65532. For restores: the etcd container's if the target is a StatefulSet, otherwise root, which can write to any volume. For volume snapshots: the etcd container's if the cluster is a StatefulSet, otherwise the image's."
+                        properties:
+                          fsGroup:
+                            description: Group that is granted access to the volume, if the volume type supports it.
+                            format: int64
+                            minimum: 0
+                            type: integer
+                          runAsGroup:
+                            description: Group ID.
+                            format: int64
+                            minimum: 0
+                            type: integer
+                          runAsUser:
+                            description: User ID. In a restore, this user owns the new data.
+                            format: int64
+                            minimum: 0
+                            type: integer
+                        type: object
+                      serviceAccountName:
+                        description: >-
+                          ServiceAccount of the pods. It needs no RBAC permissions; stores without
+                          credentials use its cloud identity.
+                        type: string
+                      tolerations:
+                        description: Pod tolerations.
+                        items:
+                          description: A pod toleration.
+                          properties:
+                            effect:
+                              description: "`NoSchedule`, `PreferNoSchedule` or `NoExecute`. Default: all effects."
+                              type: string
+                            key:
+                              description: "Taint key. Default: all keys, which requires operator `Exists`."
+                              type: string
+                            operator:
+                              description: "`Equal` for one value, `Exists` for any. Default: `Equal`."
+                              type: string
+                            tolerationSeconds:
+                              description: "How long a `NoExecute` taint is tolerated. Default: forever."
+                              format: int64
+                              type: integer
+                            value:
+                              description: Taint value, for operator `Equal`.
+                              type: string
+                          type: object
+                        type: array
+                    type: object
+                  schedule:
+                    description: >-
+                      Cron expression, as in `spec.schedule`. `timeZone` and `jitterSeconds` also
+                      apply.
+                    pattern: >-
+                      ^((CRON_)?TZ=[^ ]+
+                      +)?(@(hourly|daily|midnight|weekly|monthly|yearly|annually|every +[^ ]+)|[^ @][^ ]*( +[^ ]+){4})$
+                    type: string
+                  timeoutSeconds:
+                    default: 7200
+                    description: A run that takes longer than N seconds fails.
+                    format: int64
+                    maximum: 604800
+                    minimum: 1
+                    type: integer
+                required:
+                - schedule
+                type: object
+              failedHistoryLimit:
+                default: 10
+                description: Number of failed EtcdBackup objects to keep.
+                format: int64
+                maximum: 1000
+                minimum: 0
+                type: integer
+              history:
+                description: "Continuous backup for point-in-time recovery (PITR) to any revision or second, for the template's cluster and store. `{}` enables the defaults. Its Deployment has the template's `job` options. Default: disabled."
+                properties:
+                  baseEvery:
+                    description: "Take a new base backup when the latest backup reaches this age. Default: `24h`."
+                    pattern: ^([0-9]+[smhd])+$
+                    type: string
+                  fullHashKv:
+                    description: "Compute HashKV even above 64 MiB, which blocks writes on the member. Default: `false`."
+                    type: boolean
+                  hashEvery:
+                    description: "Interval between the HashKV queries used to verify history. Default: `4m`."
+                    pattern: ^([0-9]+[smhd])+$
+                    type: string
+                  maxSpoolSize:
+                    description: "Disk space for buffering changes while the store is unavailable. Default: `1GiB`."
+                    pattern: ^[0-9]+ ?([kKmMgGtT]i?)?B?$
+                    type: string
+                  runAs:
+                    description: Where a backup is made.
+                    enum:
+                    - Operator
+                    - Job
+                    type: string
+                  segmentAge:
+                    description: "Maximum delay before changes are uploaded, from `1s` to `5m`. Default: `10s`."
+                    pattern: ^([0-9]+[smhd])+$
+                    type: string
+                type: object
+              jitterSeconds:
+                default: 0
+                description: >-
+                  Maximum start delay in seconds. Each schedule has its own fixed delay, which
+                  spreads the load.
+                format: int64
+                maximum: 86400
+                minimum: 0
+                type: integer
+              keysKeptElsewhere:
+                description: >-
+                  Declares that the Kubernetes encryption configuration, or the server token of
+                  k3s or RKE2, is kept outside the backups. Otherwise, a cluster that needs one is
+                  not `Protected`.
+                type: boolean
+              retention:
+                description: "Retention policy for this schedule's backups. It never deletes those of other schedules or manual EtcdBackups. Default: keep all."
+                properties:
+                  keepDaily:
+                    default: 0
+                    description: Keep N daily backups (the latest of each day that has one).
+                    format: int64
+                    maximum: 4294967295
+                    minimum: 0
+                    type: integer
+                  keepHistory:
+                    description: "Point-in-time recovery window, if history is recorded: `7d`. Default: back to the oldest retained backup."
+                    pattern: ^([0-9]+ ?(h(ours?|rs?)?|d(ays?)?|w(eeks?|ks?)?|mo(nths?|s)?|y(ears?|rs?)?) ?)+$
+                    type: string
+                  keepHourly:
+                    default: 0
+                    description: Keep N hourly backups (the latest of each hour that has one).
+                    format: int64
+                    maximum: 4294967295
+                    minimum: 0
+                    type: integer
+                  keepLast:
+                    default: 0
+                    description: Keep the latest N backups.
+                    format: int64
+                    maximum: 4294967295
+                    minimum: 0
+                    type: integer
+                  keepMonthly:
+                    default: 0
+                    description: Keep N monthly backups (the latest of each month that has one).
+                    format: int64
+                    maximum: 4294967295
+                    minimum: 0
+                    type: integer
+                  keepWeekly:
+                    default: 0
+                    description: Keep N weekly backups (the latest of each ISO week that has one).
+                    format: int64
+                    maximum: 4294967295
+                    minimum: 0
+                    type: integer
+                  keepWithin:
+                    description: "Keep all backups within this duration of the latest: `36h`, `15d`, `4w`, `6mo`, `1y`."
+                    pattern: ^([0-9]+ ?(h(ours?|rs?)?|d(ays?)?|w(eeks?|ks?)?|mo(nths?|s)?|y(ears?|rs?)?) ?)+$
+                    type: string
+                  keepYearly:
+                    default: 0
+                    description: Keep N yearly backups (the latest of each year that has one).
+                    format: int64
+                    maximum: 4294967295
+                    minimum: 0
+                    type: integer
+                  maxTotalSize:
+                    description: "Maximum total stored size of the schedule's backups: `50GiB`."
+                    pattern: ^[0-9]+ ?([kKmMgGtT]i?)?B?$
+                    type: string
+                  minBackups:
+                    default: 1
+                    description: Minimum number of verified backups to keep.
+                    format: int64
+                    maximum: 4294967295
+                    minimum: 1
+                    type: integer
+                type: object
+              schedule:
+                description: >-
+                  Cron expression (minute, hour, day, month, weekday) as in a CronJob, or
+                  `@hourly`, `@daily`, `@weekly`, `@monthly`, `@yearly`, `@every 6h`.
+                pattern: >-
+                  ^((CRON_)?TZ=[^ ]+
+                  +)?(@(hourly|daily|midnight|weekly|monthly|yearly|annually|every +[^ ]+)|[^ @][^ ]*( +[^ ]+){4})$
+                type: string
+              selector:
+                description: Labels of the StatefulSets. Must not be empty.
+                properties:
+                  matchExpressions:
+                    description: Requirements that must all hold.
+                    items:
+                      properties:
+                        key:
+                          description: Label key.
+                          type: string
+                        operator:
+                          description: Comparison.
+                          enum:
+                          - In
+                          - NotIn
+                          - Exists
+                          - DoesNotExist
+                          type: string
+                        values:
+                          description: Label values.
+                          items:
+                            type: string
+                          type: array
+                      required:
+                      - key
+                      - operator
+                      type: object
+                    type: array
+                  matchLabels:
+                    additionalProperties:
+                      type: string
+                    description: Labels that must all be present.
+                    type: object
+                type: object
+              startingDeadlineSeconds:
+                description: "Skip a backup that is more than N seconds late. Default: no deadline, so the latest missed backup always runs."
+                format: int64
+                minimum: 0
+                type: integer
+              successfulHistoryLimit:
+                default: 10
+                description: >-
+                  Number of successful EtcdBackup objects to keep. `retention` controls the
+                  stored backups.
+                format: int64
+                maximum: 1000
+                minimum: 0
+                type: integer
+              suspend:
+                default: false
+                description: Pause backups, history capture, drills and verification.
+                type: boolean
+              template:
+                description: The EtcdBackups to create.
+                properties:
+                  annotations:
+                    additionalProperties:
+                      type: string
+                    description: Annotations of each EtcdBackup.
+                    type: object
+                  labels:
+                    additionalProperties:
+                      type: string
+                    description: Labels of each EtcdBackup.
+                    type: object
+                  spec:
+                    description: The spec of each EtcdBackup.
+                    properties:
+                      attempts:
+                        default: 3
+                        description: Maximum number of attempts.
+                        format: int64
+                        maximum: 20
+                        minimum: 1
+                        type: integer
+                      cluster:
+                        description: How to connect to each StatefulSet.
+                        properties:
+                          authPasswordKey:
+                            description: "Key of the password in that Secret, such as `etcd-root-password` for Bitnami's chart. Default: `password`."
+                            minLength: 1
+                            type: string
+                          authSecretName:
+                            description: Secret with the user name and password, if etcd authentication is enabled.
+                            minLength: 1
+                            type: string
+                          authUsernameKey:
+                            description: "Key of the user name in that Secret. Default: `username`; without that key, the user is `root`."
+                            minLength: 1
+                            type: string
+                          statefulSet:
+                            description: >-
+                              A StatefulSet in the same namespace whose pods are the members, reached through
+                              its headless Service.
+                            properties:
+                              port:
+                                default: 2379
+                                description: etcd client port.
+                                format: int32
+                                maximum: 65535
+                                minimum: 1
+                                type: integer
+                              scheme:
+                                default: http
+                                description: URL scheme of the members.
+                                enum:
+                                - http
+                                - https
+                                type: string
+                            type: object
+                          tls:
+                            description: "TLS and mTLS certificates. Default: the system CAs and no client certificate."
+                            properties:
+                              insecureSkipVerify:
+                                default: false
+                                description: >-
+                                  Skip server certificate verification. Anyone on the network path can then read
+                                  all data.
+                                type: boolean
+                              secretName:
+                                description: >-
+                                  Secret in the same namespace with `ca.crt`, `tls.crt` and `tls.key`, or
+                                  `etcd-client-ca.crt`, `etcd-client.crt` and `etcd-client.key`. Without mTLS, `ca.crt` is
+                                  enough.
+                                minLength: 1
+                                type: string
+                              serverName:
+                                description: "Host name expected in the members' certificates. Default: the host in their URLs."
+                                type: string
+                            required:
+                            - secretName
+                            type: object
+                        type: object
+                      deletionPolicy:
+                        default: Retain
+                        description: Whether deleting this object also deletes the stored backup.
+                        enum:
+                        - Retain
+                        - Delete
+                        type: string
+                      hashMismatch:
+                        default: Warn
+                        description: >-
+                          Action when the members' HashKV values differ. `Fail` runs a full comparison at
+                          any database size, which blocks writes on each member in turn.
+                        enum:
+                        - Warn
+                        - Fail
+                        type: string
+                      job:
+                        description: "Pod options for `runAs: Job`."
+                        properties:
+                          image:
+                            description: "Container image. Default: the operator's image."
+                            type: string
+                          imagePullSecrets:
+                            description: "Secrets for pulling images. Default with the operator's image: those of the chart's `image.pullSecrets` that exist in this namespace."
+                            items:
+                              description: A Secret with registry credentials.
+                              properties:
+                                name:
+                                  description: Secret name, in the same namespace.
+                                  minLength: 1
+                                  type: string
+                              required:
+                              - name
+                              type: object
+                            type: array
+                          nodeSelector:
+                            additionalProperties:
+                              type: string
+                            description: Node labels required to schedule the pods.
+                            type: object
+                          podAnnotations:
+                            additionalProperties:
+                              type: string
+                            description: Additional pod annotations. The same keys are ignored as in `podLabels`.
+                            type: object
+                          podLabels:
+                            additionalProperties:
+                              type: string
+                            description: >-
+                              Additional pod labels. Keys that Lifeboat and Kubernetes use to find the pods
+                              are ignored.
+                            type: object
+                          resources:
+                            description: Resource requests and limits.
+                            properties:
+                              limits:
+                                additionalProperties:
+                                  description: "A quantity, as a string: `\"1\"`, `250m`, `512Mi`."
+                                  pattern: ^[0-9]+(\.[0-9]+)?([mkMGTPE]|[KMGTPE]i)?$
+                                  type: string
+                                description: Resource limits for each pod.
+                                type: object
+                              requests:
+                                additionalProperties:
+                                  description: "A quantity, as a string: `\"1\"`, `250m`, `512Mi`."
+                                  pattern: ^[0-9]+(\.[0-9]+)?([mkMGTPE]|[KMGTPE]i)?$
+                                  type: string
+                                description: "Resource requests for each pod. Default: the limits."
+                                type: object
+                            type: object
+                          securityContext:
+                            description: "Pod security context. Default user for backups and verification: the image's. For drills: 65532. For restores: the etcd container's if the target is a StatefulSet, otherwise root, which can write to any volume. For volume snapshots: the etcd container's if the cluster is a StatefulSet, otherwise the image's."
+                            properties:
+                              fsGroup:
+                                description: Group that is granted access to the volume, if the volume type supports it.
+                                format: int64
+                                minimum: 0
+                                type: integer
+                              runAsGroup:
+                                description: Group ID.
+                                format: int64
+                                minimum: 0
+                                type: integer
+                              runAsUser:
+                                description: User ID. In a restore, this user owns the new data.
+                                format: int64
+                                minimum: 0
+                                type: integer
+                            type: object
+                          serviceAccountName:
+                            description: >-
+                              ServiceAccount of the pods. It needs no RBAC permissions; stores without
+                              credentials use its cloud identity.
+                            type: string
+                          tolerations:
+                            description: Pod tolerations.
+                            items:
+                              description: A pod toleration.
+                              properties:
+                                effect:
+                                  description: "`NoSchedule`, `PreferNoSchedule` or `NoExecute`. Default: all effects."
+                                  type: string
+                                key:
+                                  description: "Taint key. Default: all keys, which requires operator `Exists`."
+                                  type: string
+                                operator:
+                                  description: "`Equal` for one value, `Exists` for any. Default: `Equal`."
+                                  type: string
+                                tolerationSeconds:
+                                  description: "How long a `NoExecute` taint is tolerated. Default: forever."
+                                  format: int64
+                                  type: integer
+                                value:
+                                  description: Taint value, for operator `Equal`.
+                                  type: string
+                              type: object
+                            type: array
+                        type: object
+                      runAs:
+                        default: Operator
+                        description: Run the backup in the operator or in a Job's pod.
+                        enum:
+                        - Operator
+                        - Job
+                        type: string
+                      storeName:
+                        description: BackupStore name, in the same namespace.
+                        minLength: 1
+                        type: string
+                      ttlSecondsAfterFinished:
+                        description: >-
+                          Delete this object N seconds after the backup finishes. `deletionPolicy`
+                          applies to the stored backup.
+                        format: int64
+                        minimum: 0
+                        type: integer
+                      volumeSnapshot:
+                        description: "Read a CSI VolumeSnapshot of a member's volume instead of etcd's snapshot stream. Implies `runAs: Job`."
+                        properties:
+                          claimName:
+                            description: "PersistentVolumeClaim to snapshot. Default with `cluster.statefulSet`: the leader's."
+                            minLength: 1
+                            type: string
+                          className:
+                            description: "VolumeSnapshotClass, which must have `deletionPolicy: Delete`. Default: the CSI driver's default class."
+                            minLength: 1
+                            type: string
+                          container:
+                            description: "The etcd container of `cluster.statefulSet`. Default: the only container, or the one named `etcd`."
+                            type: string
+                          dataDir:
+                            description: "With `cluster.statefulSet`: etcd's `--data-dir`, by default from the pod template. Otherwise: the data directory's path in its volume, by default `/`."
+                            minLength: 1
+                            type: string
+                          name:
+                            description: >-
+                              Existing VolumeSnapshot to import. It is never deleted, and etcd is not
+                              contacted.
+                            minLength: 1
+                            type: string
+                          storageClassName:
+                            description: "StorageClass of the temporary claims, which must have `reclaimPolicy: Delete`. Default: the source claim's."
+                            minLength: 1
+                            type: string
+                          timeoutSeconds:
+                            default: 1800
+                            description: Time limit for each snapshot to become ready, and for the Job's pod to start.
+                            format: int64
+                            maximum: 14400
+                            minimum: 1
+                            type: integer
+                          walClaimName:
+                            description: "The same member's claim with the WAL, if that is on a second volume. Default with `cluster.statefulSet`: read from the pod template."
+                            minLength: 1
+                            type: string
+                          walDir:
+                            description: "The WAL directory, in the same form as `dataDir`. Default: from the pod template, or `/` of a second volume, or `member/wal` in the data directory."
+                            minLength: 1
+                            type: string
+                          walName:
+                            description: Existing VolumeSnapshot of the WAL volume, taken after the one in `name`.
+                            minLength: 1
+                            type: string
+                        type: object
+                    required:
+                    - storeName
+                    type: object
+                required:
+                - spec
+                type: object
+              timeZone:
+                default: UTC
+                description: Time zone, such as `Europe/Berlin`.
+                minLength: 1
+                type: string
+              verify:
+                description: "Verification: a Job checks the integrity of one backup and of new history. To start it immediately, change the `lifeboat.dev/verify-now` annotation. Default: disabled."
+                properties:
+                  at:
+                    default: latest
+                    description: "What to check: the latest data, or a random choice for each run."
+                    enum:
+                    - latest
+                    - random
+                    type: string
+                  job:
+                    description: "Pod options. Default: `template.spec.job`."
+                    properties:
+                      image:
+                        description: "Container image. Default: the operator's image."
+                        type: string
+                      imagePullSecrets:
+                        description: "Secrets for pulling images. Default with the operator's image: those of the chart's `image.pullSecrets` that exist in this namespace."
+                        items:
+                          description: A Secret with registry credentials.
+                          properties:
+                            name:
+                              description: Secret name, in the same namespace.
+                              minLength: 1
+                              type: string
+                          required:
+                          - name
+                          type: object
+                        type: array
+                      nodeSelector:
+                        additionalProperties:
+                          type: string
+                        description: Node labels required to schedule the pods.
+                        type: object
+                      podAnnotations:
+                        additionalProperties:
+                          type: string
+                        description: Additional pod annotations. The same keys are ignored as in `podLabels`.
+                        type: object
+                      podLabels:
+                        additionalProperties:
+                          type: string
+                        description: >-
+                          Additional pod labels. Keys that Lifeboat and Kubernetes use to find the pods
+                          are ignored.
+                        type: object
+                      resources:
+                        description: Resource requests and limits.
+                        properties:
+                          limits:
+                            additionalProperties:
+                              description: "A quantity, as a string: `\"1\"`, `250m`, `512Mi`."
+                              pattern: ^[0-9]+(\.[0-9]+)?([mkMGTPE]|[KMGTPE]i)?$
+                              type: string
+                            description: Resource limits for each pod.
+                            type: object
+                          requests:
+                            additionalProperties:
+                              description: "A quantity, as a string: `\"1\"`, `250m`, `512Mi`."
+                              pattern: ^[0-9]+(\.[0-9]+)?([mkMGTPE]|[KMGTPE]i)?$
+                              type: string
+                            description: "Resource requests for each pod. Default: the limits."
+                            type: object
+                        type: object
+                      securityContext:
+                        description: "Pod security context. Default user for backups and verification: the image's. For drills: 65532. For restores: the etcd container's if the target is a StatefulSet, otherwise root, which can write to any volume. For volume snapshots: the etcd container's if the cluster is a StatefulSet, otherwise the image's."
+                        properties:
+                          fsGroup:
+                            description: Group that is granted access to the volume, if the volume type supports it.
+                            format: int64
+                            minimum: 0
+                            type: integer
+                          runAsGroup:
+                            description: Group ID.
+                            format: int64
+                            minimum: 0
+                            type: integer
+                          runAsUser:
+                            description: User ID. In a restore, this user owns the new data.
+                            format: int64
+                            minimum: 0
+                            type: integer
+                        type: object
+                      serviceAccountName:
+                        description: >-
+                          ServiceAccount of the pods. It needs no RBAC permissions; stores without
+                          credentials use its cloud identity.
+                        type: string
+                      tolerations:
+                        description: Pod tolerations.
+                        items:
+                          description: A pod toleration.
+                          properties:
+                            effect:
+                              description: "`NoSchedule`, `PreferNoSchedule` or `NoExecute`. Default: all effects."
+                              type: string
+                            key:
+                              description: "Taint key. Default: all keys, which requires operator `Exists`."
+                              type: string
+                            operator:
+                              description: "`Equal` for one value, `Exists` for any. Default: `Equal`."
+                              type: string
+                            tolerationSeconds:
+                              description: "How long a `NoExecute` taint is tolerated. Default: forever."
+                              format: int64
+                              type: integer
+                            value:
+                              description: Taint value, for operator `Equal`.
+                              type: string
+                          type: object
+                        type: array
+                    type: object
+                  schedule:
+                    description: >-
+                      Cron expression, as in `spec.schedule`. `timeZone` and `jitterSeconds` also
+                      apply.
+                    pattern: >-
+                      ^((CRON_)?TZ=[^ ]+
+                      +)?(@(hourly|daily|midnight|weekly|monthly|yearly|annually|every +[^ ]+)|[^ @][^ ]*( +[^ ]+){4})$
+                    type: string
+                  timeoutSeconds:
+                    default: 7200
+                    description: A run that takes longer than N seconds fails.
+                    format: int64
+                    maximum: 604800
+                    minimum: 1
+                    type: integer
+                required:
+                - schedule
+                type: object
+            required:
+            - schedule
+            - selector
+            - template
+            type: object
+          status:
+            description: The state of the objects that this one has created.
+            properties:
+              conditions:
+                description: "`Ready`: every selected namespace has a ready BackupStore, or every selected StatefulSet a protected EtcdBackupSchedule."
+                items:
+                  description: A condition of the object.
+                  properties:
+                    lastTransitionTime:
+                      description: When the status last changed.
+                      format: date-time
+                      type: string
+                    message:
+                      description: Human-readable details. May be empty.
+                      type: string
+                    observedGeneration:
+                      description: The object generation that this condition describes.
+                      format: int64
+                      type: integer
+                    reason:
+                      description: Machine-readable reason for the status.
+                      type: string
+                    status:
+                      description: "`True`, `False` or `Unknown`."
+                      type: string
+                    type:
+                      description: Condition type.
+                      type: string
+                  required:
+                  - lastTransitionTime
+                  - message
+                  - reason
+                  - status
+                  - type
+                  type: object
+                type: array
+                x-kubernetes-list-map-keys:
+                - type
+                x-kubernetes-list-type: map
+              healthy:
+                description: How many of them are ready or protected.
+                format: int64
+                minimum: 0
+                type: integer
+              observedGeneration:
+                description: Object generation that this status describes.
+                format: int64
+                type: integer
+              operatorNamespace:
+                description: Namespace of the operator that manages this object.
+                type: string
+              selected:
+                description: Number of selected namespaces or StatefulSets.
+                format: int64
+                minimum: 0
+                type: integer
             type: object
         required:
         - spec

@@ -11,6 +11,8 @@ rules:
   - etcdbackups.lifeboat.dev
   - etcdbackupschedules.lifeboat.dev
   - etcdrestores.lifeboat.dev
+  - clusterbackupstores.lifeboat.dev
+  - clusteretcdbackupschedules.lifeboat.dev
   verbs: [get]
 # Volume snapshot backups: reject classes that would leave volumes or snapshots behind.
 - apiGroups: [storage.k8s.io]
@@ -18,6 +20,16 @@ rules:
   verbs: [list]
 - apiGroups: [snapshot.storage.k8s.io]
   resources: [volumesnapshotclasses]
+  verbs: [list]
+# The cluster-scoped kinds, and the namespaces that a ClusterBackupStore selects.
+- apiGroups: [lifeboat.dev]
+  resources: [clusterbackupstores, clusteretcdbackupschedules]
+  verbs: [list]
+- apiGroups: [lifeboat.dev]
+  resources: [clusterbackupstores/status, clusteretcdbackupschedules/status]
+  verbs: [patch]
+- apiGroups: [""]
+  resources: [namespaces]
   verbs: [list]
 ---
 apiVersion: rbac.authorization.k8s.io/v1

@@ -23,7 +23,7 @@ use std::{
 
 /// Run the Kubernetes operator
 ///
-/// Reconciles BackupStore, EtcdBackup, EtcdBackupSchedule and EtcdRestore objects.
+/// Reconciles Lifeboat's stores, backups, schedules and restores.
 /// Uses the pod's ServiceAccount, or KUBECONFIG outside a pod.
 ///
 /// Example:
@@ -38,6 +38,10 @@ pub(crate) struct OperatorArgs {
     /// Watch all namespaces
     #[arg(long, conflicts_with = "namespace")]
     all_namespaces: bool,
+
+    /// Reconcile only the objects with these labels, such as shard=a or '!shard'
+    #[arg(long, value_name = "LABELS", value_parser = NonEmptyStringValueParser::new())]
+    selector: Option<String>,
 
     /// Name of the Lease for leader election
     #[arg(long, value_name = "NAME", default_value = "lifeboat-operator", value_parser = NonEmptyStringValueParser::new())]
@@ -58,7 +62,7 @@ pub(crate) struct OperatorArgs {
     #[arg(long)]
     coreos_compat: bool,
 
-    /// Never use the operator's cloud identity, region or endpoint for a store; require a Secret
+    /// Never use the operator's cloud identity, region or endpoint, even in its own namespace
     #[arg(long)]
     no_ambient_credentials: bool,
 
@@ -116,6 +120,8 @@ impl OperatorArgs {
         };
         let settings = OperatorSettings {
             namespaces,
+            selector: self.selector.unwrap_or_default(),
+            home: own.clone(),
             lease_namespace: self.lease_namespace.unwrap_or(own),
             lease_name: (!self.no_leader_election).then_some(self.lease),
             identity: operator::process_identity(),

@@ -114,13 +114,17 @@ fn with_store(
     let spool = std::env::temp_dir();
     let files = SecretFiles::default();
     let io = |source| VolumeError::Io { action: "write to", path: spool.clone(), source };
-    let access = order.store.as_ref().ok_or(VolumeError::Incomplete("a store"))?;
-    let (store, identities) = access.open_store(&files)?;
+    let downloads = tempfile::tempdir_in(&spool).map_err(io)?;
+    let work = async {
+        let (store, identities) =
+            order.access_source(downloads.path()).await?.open_store(&files)?;
+        work(store, identities).await
+    };
     let work = async {
         tokio::select! {
             biased;
             () = interrupt.wait() => Err(Failure::interrupted()),
-            done = work(store, identities) => Ok(done),
+            done = work => Ok(done),
         }
     };
     match block_on(work) {

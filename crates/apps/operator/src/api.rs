@@ -17,6 +17,7 @@ mod backup;
 mod check;
 mod cluster;
 pub mod coreos;
+mod fleet;
 mod history;
 mod job;
 mod phase;
@@ -33,6 +34,10 @@ pub use backup::{
 };
 pub use check::{CheckPoint, CheckResult, CheckSpec, CheckStatus, DrillSpec};
 pub use cluster::{ClusterAccess, ClusterTls, MembersRef, UrlScheme};
+pub use fleet::{
+    ClusterBackupStore, ClusterBackupStoreSpec, ClusterEtcdBackupSchedule,
+    ClusterEtcdBackupScheduleSpec, FleetStatus,
+};
 pub use history::{HistorySpec, RestoredHistory, ScheduleHistoryStatus};
 pub use job::{JobOptions, JobUser, PullSecret};
 pub use phase::BackupPhase;

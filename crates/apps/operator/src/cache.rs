@@ -6,6 +6,7 @@ use crate::{
     controller::WatchScope,
     decode::Decoded,
     failure::{ConditionReason, Failure},
+    secrets::SecretCache,
 };
 use futures::{Stream, TryStreamExt, channel::mpsc};
 use kube::{
@@ -112,6 +113,17 @@ where
         }
     }
 
+    /// Like [`find`](Self::find), but waits for the first list.
+    pub(crate) async fn find_listed(&self, prefix: &str) -> Result<Vec<Arc<K>>, Failure> {
+        let mut is_listed = self.is_listed.subscribe();
+        if timeout(LIST_TIMEOUT, is_listed.wait_for(|is_listed| *is_listed)).await.is_err() {
+            let message = format!("Kubernetes has not listed the {}s yet", K::kind(&()));
+            let remedy = "check the operator's log for failed watches";
+            return Err(Failure::new(ConditionReason::Kubernetes, message, remedy));
+        }
+        Ok(self.find(prefix))
+    }
+
     /// The objects with a key that starts with `prefix`.
     pub(crate) fn find(&self, prefix: &str) -> Vec<Arc<K>> {
         let (_, index) = &*self.index.lock().unwrap_or_else(PoisonError::into_inner);
@@ -128,7 +140,11 @@ where
 /// What the controllers of one watch scope share.
 pub(crate) struct ScopeCache {
     backups: Arc<IndexedCache<EtcdBackup>>,
-    pub(crate) stores: OnceLock<Store<BackupStore>>,
+    /// Their key is the URL.
+    pub(crate) stores: Arc<IndexedCache<BackupStore>>,
+    /// Their key is `NAMESPACE/STORE/`.
+    pub(crate) schedules: Arc<IndexedCache<EtcdBackupSchedule>>,
+    pub(crate) secrets: SecretCache,
     /// Triggers the reconciliation of a schedule.
     pub(crate) schedule_trigger: OnceLock<mpsc::UnboundedSender<ObjectRef<EtcdBackupSchedule>>>,
 }
@@ -142,7 +158,17 @@ impl ScopeCache {
             let owners = backup.owner_references().iter().map(|owner| format!("/{}/", owner.uid));
             owners.chain([place]).collect()
         });
-        Arc::new(Self { backups, stores: OnceLock::new(), schedule_trigger: OnceLock::new() })
+        let schedules = IndexedCache::new(|schedule: &EtcdBackupSchedule| {
+            let namespace = schedule.namespace().unwrap_or_default();
+            vec![format!("{namespace}/{}/", schedule.spec.template.spec.store_name)]
+        });
+        Arc::new(Self {
+            backups,
+            stores: IndexedCache::new(|store: &BackupStore| vec![store.spec.url.clone()]),
+            schedules,
+            secrets: SecretCache::default(),
+            schedule_trigger: OnceLock::new(),
+        })
     }
 
     /// Creates the controller of EtcdBackups. Each change also triggers the backup's schedule.
@@ -195,17 +221,11 @@ impl ScopeCache {
     }
 
     async fn find_backups(&self, prefix: &str) -> Result<Vec<EtcdBackup>, Failure> {
-        let mut is_listed = self.backups.is_listed.subscribe();
-        if timeout(LIST_TIMEOUT, is_listed.wait_for(|is_listed| *is_listed)).await.is_err() {
-            let message = "Kubernetes has not listed the EtcdBackups yet";
-            let remedy = "check the operator's log for failed watches";
-            return Err(Failure::new(ConditionReason::Kubernetes, message, remedy));
-        }
-        Ok(self.backups.find(prefix).into_iter().map(Arc::unwrap_or_clone).collect())
+        Ok(self.backups.find_listed(prefix).await?.into_iter().map(Arc::unwrap_or_clone).collect())
     }
 
     pub(crate) fn find_store(&self, namespace: &str, name: &str) -> Option<Arc<BackupStore>> {
-        self.stores.get()?.get(&ObjectRef::new(name).within(namespace))
+        self.stores.objects.get(&ObjectRef::new(name).within(namespace))
     }
 }
 

@@ -20,7 +20,9 @@ pub(crate) struct CaptureStatus {
     pub(crate) place: BackupLabels,
     pub(crate) recorded: Option<RecordedHistory>,
     pub(crate) recording: Verdict,
-    /// Only with `runAs: Job`.
+    /// Whether the capture has followed etcd, and has uploaded all that it has spooled.
+    pub(crate) is_drained: bool,
+    /// Only if a Deployment is wanted.
     pub(crate) deployed: Option<Verdict>,
 }
 

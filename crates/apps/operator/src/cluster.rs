@@ -46,7 +46,11 @@ pub async fn resolve_cluster(
         None => TlsOptions::default(),
     };
     let credentials = secrets::read_user(context, namespace, cluster).await?;
-    let options = ConnectOptions { tls, credentials, ..context.settings.limits.connect_options() };
+    let options = ConnectOptions {
+        tls,
+        credentials,
+        ..context.settings.limits_in(namespace).connect_options()
+    };
     let connector = build_connector(options, &context.files)?;
     // The members come last, so that a missing Secret is reported even if no pod runs.
     let urls = member_urls(context, namespace, cluster, MemberChoice::Ready).await?;

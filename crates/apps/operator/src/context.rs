@@ -6,6 +6,7 @@ use crate::{
     failure::Failure,
     fair_queue::FairQueue,
     files::SecretFiles,
+    fleet::access::ClusterStores,
     limits::ObjectLimits,
     metrics::Metrics,
     names::short_hash,
@@ -13,7 +14,7 @@ use crate::{
     watch_failures::WatchFailures,
 };
 use codec::Bandwidth;
-use k8s_openapi::NamespaceResourceScope;
+use k8s_openapi::{NamespaceResourceScope, api::core::v1::Secret};
 use kube::{
     Api, Client, Resource, ResourceExt,
     api::{Patch, PatchParams},
@@ -23,13 +24,13 @@ use repository::lease::Holder;
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::json;
 use std::{
-    collections::HashMap,
+    collections::{BTreeMap, HashMap},
     fmt::Debug,
     net::SocketAddr,
     path::PathBuf,
     sync::{Arc, Mutex, PoisonError},
 };
-use tokio::sync::{SemaphorePermit, watch};
+use tokio::sync::{Semaphore, SemaphorePermit, watch};
 
 /// The field manager of everything that the operator applies.
 pub const FIELD_MANAGER: &str = "lifeboat";
@@ -42,6 +43,10 @@ const NOTE_BYTES_MAX: usize = 1000;
 pub struct OperatorSettings {
     /// The namespaces to watch. Empty: all.
     pub namespaces: Vec<String>,
+    /// The label selector of the objects that this operator reconciles. Empty: all.
+    pub selector: String,
+    /// The operator's own namespace.
+    pub home: String,
     /// The namespace of the Lease for the leader election.
     pub lease_namespace: String,
     /// The name of that Lease. None: no other operator runs.
@@ -66,6 +71,38 @@ pub struct OperatorSettings {
     pub coreos_compat: bool,
 }
 
+impl OperatorSettings {
+    /// The limits of the objects in a namespace. Whoever can create objects in the operator's own
+    /// namespace can also run pods with its identity.
+    pub(crate) fn limits_in(&self, namespace: &str) -> ObjectLimits {
+        let no_ambient_credentials = self.limits.no_ambient_credentials || namespace != self.home;
+        ObjectLimits { no_ambient_credentials, ..self.limits.clone() }
+    }
+
+    /// The labels that an object's children need, so that this operator reconciles them too.
+    pub(crate) fn pick_selected_labels(
+        &self,
+        parent: &impl ResourceExt,
+    ) -> BTreeMap<String, String> {
+        let words: Vec<_> = self.selector.split([' ', ',', '=', '!', '(', ')']).collect();
+        let mut labels = parent.labels().clone();
+        labels.retain(|key, _| words.contains(&key.as_str()));
+        labels
+    }
+
+    /// Where pods reach the HTTP server: at its one address, or else through the Service, which is
+    /// named like the Lease.
+    pub(crate) fn find_own_url(&self) -> Option<String> {
+        let address = self.listen?;
+        Some(match address.ip().is_unspecified() {
+            true => {
+                format!("http://{}.{}.svc:{}", self.lease_name.as_ref()?, self.home, address.port())
+            }
+            false => format!("http://{address}"),
+        })
+    }
+}
+
 /// What all controllers share.
 pub struct OperatorContext {
     /// The connection to Kubernetes.
@@ -82,6 +119,12 @@ pub struct OperatorContext {
     pub store_rechecks: StoreRechecks,
     /// One permit for each backup that may run in the operator.
     pub backups: FairQueue,
+    /// One permit for each snapshot that may be sent to a restore pod.
+    pub(crate) transfers: Arc<Semaphore>,
+    /// What administrators have opened to other namespaces.
+    pub(crate) cluster_stores: ClusterStores,
+    /// False while the Lease is not renewed, so that another operator may be the leader.
+    pub(crate) has_lease: watch::Sender<bool>,
     /// The cache of each watched namespace, or one for all.
     caches: Mutex<HashMap<String, Arc<ScopeCache>>>,
     /// The captures of history.
@@ -119,6 +162,9 @@ impl OperatorContext {
             watches: WatchFailures::default(),
             store_rechecks: StoreRechecks::default(),
             backups: FairQueue::new(settings.parallel_backups.max(1)),
+            transfers: Arc::new(Semaphore::new(settings.parallel_backups.max(1))),
+            cluster_stores: ClusterStores::default(),
+            has_lease: watch::Sender::new(true),
             caches: Mutex::default(),
             captures: RunningCaptures::default(),
             listings: StoreListings::default(),
@@ -135,6 +181,24 @@ impl OperatorContext {
         let scope = if self.settings.namespaces.is_empty() { "" } else { namespace };
         let mut caches = self.caches.lock().unwrap_or_else(PoisonError::into_inner);
         caches.entry(scope.to_owned()).or_insert_with(ScopeCache::new).clone()
+    }
+
+    /// Reads a Secret, unless the cache has it.
+    pub(crate) async fn find_secret(
+        &self,
+        namespace: &str,
+        name: &str,
+    ) -> Result<Option<Arc<Secret>>, Failure> {
+        self.cache(namespace).secrets.get(&self.client, namespace, name).await
+    }
+
+    /// Waits until this operator is known to be the leader, or is stopping.
+    pub(crate) async fn wait_for_lease(&self) {
+        let (mut has_lease, mut stopping) = (self.has_lease.subscribe(), self.stopping.clone());
+        tokio::select! {
+            _ = has_lease.wait_for(|has_lease| *has_lease) => {}
+            _ = stopping.wait_for(|stopping| *stopping) => {}
+        }
     }
 
     /// The API for objects of another kind in an object's namespace.
@@ -221,8 +285,20 @@ where
         + Debug
         + DeserializeOwned,
 {
+    let api = Api::namespaced(client.clone(), &object.namespace().unwrap_or_default());
+    write_status_through(api, object, status).await
+}
+
+/// The same for an object of any scope.
+pub(crate) async fn write_status_through<K>(
+    api: Api<K>,
+    object: &K,
+    status: &impl Serialize,
+) -> Result<(), Failure>
+where
+    K: Resource + Clone + Debug + DeserializeOwned,
+{
     let name = object.name_any();
-    let api: Api<K> = Api::namespaced(client.clone(), &object.namespace().unwrap_or_default());
     // Server-side apply cannot remove a nested object on Kubernetes 1.20: it leaves a null.
     let patch = json!([
         { "op": "test", "path": "/metadata/uid", "value": object.uid() },

@@ -63,6 +63,10 @@ impl<K> ManagedKind for K where
 pub struct WatchScope(pub Option<String>);
 
 impl WatchScope {
+    pub(crate) fn contains(&self, namespace: &str) -> bool {
+        self.0.as_ref().is_none_or(|own| own == namespace)
+    }
+
     /// The API for objects of a kind in this scope.
     pub fn api<K>(&self, client: &Client) -> Api<K>
     where
@@ -92,7 +96,8 @@ impl WatchScope {
         on_event: impl Fn(&Event<K>) + Send + 'static,
     ) -> Controller<K> {
         let reporter = DecodeReporter::<K>::start(context.clone(), kind);
-        let events = self.watch(context, watcher::Config::default());
+        let events =
+            self.watch(context, watcher::Config::default().labels(&context.settings.selector));
         let events = events.inspect_ok(move |event| reporter.observe(event)).boxed();
         let objects = cache.objects.clone();
         let listed = objects.clone();
@@ -167,6 +172,7 @@ pub(crate) async fn drive_controller<K, F, R>(
     let failed: Arc<Mutex<HashMap<ObjectRef<K>, u32>>> = Arc::default();
     let under_way = Arc::new(watch::Sender::new(0_usize));
     let idle = wait_until_idle(&context, &under_way);
+    let reconcile = Arc::new(reconcile);
     let reconcile = {
         let (failed, of_kind) = (failed.clone(), of_kind.clone());
         move |object: Arc<K>, context: Arc<OperatorContext>| {
@@ -174,12 +180,14 @@ pub(crate) async fn drive_controller<K, F, R>(
             let failed = failed.clone();
             context.metrics.reconciled.get_or_create(&of_kind).inc();
             let counted = RunningGuard::new(&under_way);
-            let is_stopping = *context.stopping.borrow();
-            let work = (!is_stopping).then(|| reconcile(object, context));
+            let reconcile = reconcile.clone();
             async move {
                 let _counted = counted;
-                let Some(work) = work else { return Ok(Action::await_change()) };
-                let done = contain_panic(work).await;
+                context.wait_for_lease().await;
+                if *context.stopping.borrow() {
+                    return Ok(Action::await_change());
+                }
+                let done = contain_panic(reconcile(object, context)).await;
                 if done.is_ok() {
                     failed.lock().unwrap_or_else(PoisonError::into_inner).remove(&key);
                 }

@@ -15,7 +15,10 @@ mod missing_fields;
 mod reference;
 mod tidy;
 
-use crate::api::{BackupStore, EtcdBackup, EtcdBackupSchedule, EtcdRestore, coreos::CoreosBackup};
+use crate::api::{
+    BackupStore, ClusterBackupStore, ClusterEtcdBackupSchedule, EtcdBackup, EtcdBackupSchedule,
+    EtcdRestore, coreos::CoreosBackup,
+};
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::{CustomResourceExt, ResourceExt};
 use serde_json::{Value, json};
@@ -88,12 +91,14 @@ impl CrdProblem {
 }
 
 /// The names of the definitions, as `kubectl get crd` lists them.
-pub fn crd_names() -> [&'static str; 4] {
+pub fn crd_names() -> [&'static str; 6] {
     [
         BackupStore::crd_name(),
         EtcdBackup::crd_name(),
         EtcdBackupSchedule::crd_name(),
         EtcdRestore::crd_name(),
+        ClusterBackupStore::crd_name(),
+        ClusterEtcdBackupSchedule::crd_name(),
     ]
 }
 
@@ -126,8 +131,14 @@ pub fn check_crd(name: &str, found: Option<&CustomResourceDefinition>) -> Result
 
 /// Builds the definitions, in the order of [`crd_names`].
 pub fn definitions(rules: ValidationRules) -> Vec<Value> {
-    let derived =
-        [BackupStore::crd(), EtcdBackup::crd(), EtcdBackupSchedule::crd(), EtcdRestore::crd()];
+    let derived = [
+        BackupStore::crd(),
+        EtcdBackup::crd(),
+        EtcdBackupSchedule::crd(),
+        EtcdRestore::crd(),
+        ClusterBackupStore::crd(),
+        ClusterEtcdBackupSchedule::crd(),
+    ];
     derived.iter().map(|derived| build_definition(derived, rules)).collect()
 }
 
@@ -174,8 +185,10 @@ fn build_definition(derived: &CustomResourceDefinition, rules: ValidationRules) 
     let schema = &mut made["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
     tidy::tidy_schema(schema);
     let spec = &mut schema["properties"]["spec"];
-    if derived.spec.names.kind == "EtcdRestore" {
-        require_schedule_or_full_spec(spec);
+    match derived.spec.names.kind.as_str() {
+        "EtcdRestore" => require_schedule_or_full_spec(spec),
+        "ClusterEtcdBackupSchedule" => omit_cluster_identity(spec),
+        _ => {}
     }
     match (rules, derived.spec.names.kind.as_str()) {
         (ValidationRules::Cel, "EtcdBackup") => {
@@ -203,6 +216,24 @@ fn require_schedule_or_full_spec(spec: &mut Value) {
         },
         { "required": ["scheduleName"] },
     ]);
+}
+
+/// Removes the fields of a schedule's template that each selected StatefulSet supplies.
+fn omit_cluster_identity(spec: &mut Value) {
+    let backup = &mut spec["properties"]["template"]["properties"]["spec"];
+    backup["required"] = json!(["storeName"]);
+    let cluster = &mut backup["properties"]["cluster"];
+    cluster["description"] = json!("How to connect to each StatefulSet.");
+    omit_fields(cluster, &["name", "endpoints", "service"]);
+    omit_fields(&mut cluster["properties"]["statefulSet"], &["name"]);
+}
+
+/// Removes fields from an object's schema, and makes the others optional.
+fn omit_fields(schema: &mut Value, fields: &[&str]) {
+    let object = "an object's schema has properties";
+    schema.as_object_mut().expect(object).retain(|key, _| key != "required" && key != "oneOf");
+    let properties = schema["properties"].as_object_mut().expect(object);
+    properties.retain(|name, _| !fields.contains(&name.as_str()));
 }
 
 /// Adds the rule that a part of a spec cannot be changed.

@@ -5,13 +5,14 @@
 //! | `/healthz` | 200 while the process works |
 //! | `/readyz` | 200 while it leads or waits to lead; 503 before, while stopping, and while its watches do not work |
 //! | `/metrics` | metrics for Prometheus |
+//! | `/restores/…` | an encrypted snapshot for the pod of a restore |
 //!
 //! Connections are limited in number and time, like those of the daemon.
 
-use crate::context::OperatorContext;
+use crate::{context::OperatorContext, restore::transfer};
 use axum::{
     Router,
-    extract::State,
+    extract::{Path, State},
     http::{HeaderMap, StatusCode},
     response::IntoResponse,
     routing::get,
@@ -53,6 +54,7 @@ impl HttpServer {
             .route("/healthz", get(async || "ok\n"))
             .route("/readyz", get(readyz))
             .route("/metrics", get(metrics))
+            .route(transfer::ROUTE, get(send_snapshot))
             .with_state(served);
         let task = tokio::spawn(jobs::http::answer(listener, move || (None, router.clone())));
         Ok(Self { ready, task: task.abort_handle() })
@@ -77,6 +79,13 @@ async fn readyz(State(served): State<HttpState>) -> (StatusCode, String) {
         (true, Some(why)) => (StatusCode::SERVICE_UNAVAILABLE, format!("not ready: {why}\n")),
         (false, _) => (StatusCode::SERVICE_UNAVAILABLE, "not ready\n".to_owned()),
     }
+}
+
+async fn send_snapshot(
+    State(served): State<HttpState>,
+    Path(path): Path<[String; 3]>,
+) -> impl IntoResponse {
+    transfer::serve(&served.context, &path).await
 }
 
 async fn metrics(State(served): State<HttpState>, headers: HeaderMap) -> impl IntoResponse {

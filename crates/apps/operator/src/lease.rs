@@ -4,7 +4,7 @@
 //! operators write at the same time, one is refused.
 //!
 //! * No other machine's clock is trusted. A Lease is free if the waiting operator has seen no change for its duration.
-//! * A leader that cannot renew stops before anybody else can take over: [`RENEW_WITHIN`] is less than [`DURATION`].
+//! * A leader that cannot renew pauses before anybody else can take over: [`RENEW_WITHIN`] is less than [`DURATION`].
 //! * An operator that is stopped releases the Lease, and the next one takes over at once.
 //!
 //! The leader election only avoids double work. Two writers of one backup are kept apart by the lease in the store.
@@ -17,12 +17,12 @@ use k8s_openapi::{
 };
 use kube::{Api, Client, api::PostParams};
 use std::time::Duration;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 /// How long the Lease holds without a renewal.
 pub const DURATION: Duration = Duration::from_secs(15);
 
-/// How long a leader tries to renew before it gives up the lead.
+/// How long a leader tries to renew before it pauses.
 pub const RENEW_WITHIN: Duration = Duration::from_secs(10);
 
 /// How often the leader renews.
@@ -80,7 +80,13 @@ impl LeaderLease {
         let mut seen = None;
         let mut last_logged = String::new();
         loop {
-            match self.try_acquire(&mut seen).await {
+            let Ok(attempt) = timeout(RENEW_WITHIN, self.try_acquire(&mut seen)).await else {
+                seen = None;
+                continue;
+            };
+            // During an outage the leader cannot renew either, so that time does not count.
+            seen.take_if(|_| attempt.is_err());
+            match attempt {
                 Ok(None) => return Ok(()),
                 Ok(Some(holder)) if holder != last_logged => {
                     waiting(&holder);
@@ -152,25 +158,44 @@ impl LeaderLease {
         }
     }
 
-    /// Renews the Lease until it is lost. Returns why.
-    pub async fn renew_until_lost(&self) -> String {
-        let mut renewed = Instant::now();
-        let mut pause = RENEW_INTERVAL;
+    /// Renews the Lease until another operator has it or it is deleted, and returns why. `show` is
+    /// told whether this operator is certain to be the leader.
+    pub async fn renew_until_lost(&self, show: impl Fn(bool)) -> String {
+        let mut deadline = Instant::now() + RENEW_WITHIN;
+
         loop {
-            sleep(pause).await;
-            let left = RENEW_WITHIN.saturating_sub(renewed.elapsed());
-            match timeout(left, self.renew()).await {
-                Ok(Ok(None)) => (renewed, pause) = (Instant::now(), RENEW_INTERVAL),
-                Ok(Ok(Some(holder))) => return format!("{holder:?} acquired the Lease"),
-                Ok(Err(error)) => {
-                    let error = etcd_live::one_line(&error);
-                    tracing::warn!(error, "cannot renew the Lease");
-                    pause = POLL_INTERVAL;
+            let mut renewing = std::pin::pin!(self.renew_after_pause());
+            let renewed = match timeout_at(deadline, &mut renewing).await {
+                Ok(renewed) => renewed,
+                Err(_) => {
+                    tracing::warn!("pausing until the Lease is renewed; history is still captured");
+
+                    show(false);
+                    renewing.await
                 }
-                Err(_) => pause = Duration::ZERO,
+            };
+            match renewed {
+                Ok(sent) => deadline = sent + RENEW_WITHIN,
+                Err(why) => return why,
             }
-            if renewed.elapsed() >= RENEW_WITHIN {
-                return format!("the Lease could not be renewed for {} s", RENEW_WITHIN.as_secs());
+            show(true);
+        }
+    }
+
+    /// Tries until a renewal succeeds, and returns when that was sent. Fails if the Lease is lost.
+    async fn renew_after_pause(&self) -> Result<Instant, String> {
+        sleep(RENEW_INTERVAL).await;
+        loop {
+            let sent = Instant::now();
+            match timeout(RENEW_WITHIN, self.renew()).await {
+                Ok(Ok(None)) => return Ok(sent),
+                Ok(Ok(Some(holder))) => return Err(format!("{holder:?} acquired the Lease")),
+                Ok(Err(error)) if is_gone(&error) => return Err("the Lease was deleted".to_owned()),
+                Ok(Err(error)) => {
+                    tracing::warn!(error = etcd_live::one_line(&error), "cannot renew the Lease");
+                    sleep(POLL_INTERVAL).await;
+                }
+                Err(_) => {}
             }
         }
     }

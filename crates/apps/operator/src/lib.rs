@@ -7,6 +7,7 @@
 //! * [`api`] has the objects, [`crds`] their definitions and the reference page.
 //! * [`backup`], [`schedule`], [`store`] and [`restore`] are the controllers, [`compat`] the one for objects of the CoreOS operator.
 //!   [`run`](mod@run) starts them where this operator leads ([`lease`]).
+//! * `fleet` creates the stores and schedules that the cluster-scoped kinds select.
 //! * [`checks`] runs the restore drills and the verification of a schedule.
 //! * [`volume`] is what the pods of a restore do. It knows nothing of Kubernetes.
 //! * [`secrets`] and [`files`] turn Secrets into what the libraries take; [`limits`] is what objects may use of the operator.
@@ -31,6 +32,7 @@ pub mod error;
 pub mod failure;
 mod fair_queue;
 pub mod files;
+mod fleet;
 mod help;
 mod http;
 mod job;

@@ -4,7 +4,7 @@
 //! | --- | --- |
 //! | a store option | if listed here; none names a file or variable of the operator |
 //! | a store of `file://` | below a folder given with `--file-stores` |
-//! | a store without credentials | unless `--no-ambient-credentials` is given |
+//! | a store without credentials | as `fleet::access` decides, and never with `--no-ambient-credentials` |
 //! | the operator's default region and endpoint, or its Unix sockets | likewise |
 
 use crate::failure::{ConditionReason, Failure};
@@ -70,7 +70,7 @@ impl ObjectLimits {
             (true, false) => Ok(AmbientAccess::Location),
             (false, false) => Ok(AmbientAccess::Credentials),
             (false, true) => Err(not_allowed(
-                "the store has no credentials, and this operator does not allow use of its own cloud identity (--no-ambient-credentials)",
+                "the store has no credentials, and may not use the operator's cloud identity",
                 "reference a Secret in spec.credentials",
             )),
         }

@@ -1,8 +1,8 @@
 //! Adds the user's labels, annotations and pull Secrets to every pod that the operator starts.
 
 use crate::{api::JobOptions, context::OperatorContext, failure::Failure};
-use k8s_openapi::api::core::v1::{LocalObjectReference, PodTemplateSpec, Secret};
-use kube::{Api, ResourceExt};
+use k8s_openapi::api::core::v1::{LocalObjectReference, PodTemplateSpec};
+use kube::ResourceExt;
 use std::collections::BTreeMap;
 
 /// Keys by which the operator and Kubernetes' controllers find their pods.
@@ -33,13 +33,11 @@ async fn find_default_pull_secrets(
     context: &OperatorContext,
     owner: &impl ResourceExt,
 ) -> Result<Vec<String>, Failure> {
-    let secrets: Api<Secret> = context.api_beside(owner);
+    let namespace = owner.namespace().unwrap_or_default();
     let mut found = Vec::new();
     for name in &context.settings.image_pull_secrets {
-        match secrets.get_metadata(name).await {
-            Ok(_) => found.push(name.clone()),
-            Err(kube::Error::Api(status)) if matches!(status.code, 403 | 404) => {}
-            Err(error) => return Err(error.into()),
+        if context.find_secret(&namespace, name).await?.is_some() {
+            found.push(name.clone());
         }
     }
     Ok(found)

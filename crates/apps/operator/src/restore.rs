@@ -10,7 +10,7 @@
 //! * `observe` reads the state, [`mod@decide`] decides, and this module carries that out. The status is always written first.
 //! * Old data are renamed, never deleted, and put back after a failure, unless the restored
 //!   cluster serves and has accepted writes.
-//! * A restore runs once, also if its object is recreated (`record`).
+//! * A restore runs once, also if its object is recreated (`record`, `stored_record`).
 //! * etcd is started only on the volumes that it was stopped on. On a new volume it would start as an empty cluster.
 //! * Nothing is kept in memory. After a killed operator, the next one continues from the object's status and the state of the cluster.
 //! * Only one restore at a time can change a target. It holds the target from `Stopping` on, or from `Building` if nothing is stopped.
@@ -21,6 +21,7 @@ pub(crate) mod claims;
 pub mod decide;
 mod from_schedule;
 mod job;
+mod later_writes;
 pub(crate) mod layout;
 mod logins;
 mod members;
@@ -35,8 +36,10 @@ mod rollback_note;
 pub(crate) mod samples;
 mod spec_in_force;
 mod startup;
+mod stored_record;
 mod target;
 mod template_etcd;
+pub(crate) mod transfer;
 mod verify;
 
 use crate::{
@@ -181,6 +184,7 @@ async fn record_decision(
     let has = |status: &EtcdRestoreStatus| holds_target(status.phase.unwrap_or_default());
     let _one_at_a_time;
     if !has(before) && has(&decision.status) {
+        record_in_store(context, restore, &decision.status).await;
         _one_at_a_time = TARGET_LOCK.lock().await;
         seen.other = observe::find_competing_restore(context, restore, &decision.status).await?;
         if seen.other.is_some() {
@@ -199,6 +203,21 @@ async fn record_decision(
     }
     write_changed_status(context, restore, before, &written).await?;
     Ok((decision, written))
+}
+
+/// A restore is more urgent than its record, and may have only read access to the store.
+async fn record_in_store(
+    context: &OperatorContext,
+    restore: &EtcdRestore,
+    status: &EtcdRestoreStatus,
+) {
+    let point = status.source.as_ref().and_then(|source| source.store.as_ref());
+    if let Some(point) = point.filter(|_| restore.spec.target.stateful_set.is_some())
+        && let Err(failure) = stored_record::write(context, restore, point).await
+    {
+        let text = format!("cannot record the restore in its store: {}", failure.text());
+        context.publish_warning(restore, "NotRecorded", &text).await;
+    }
 }
 
 /// Writes the status if it has changed.
@@ -348,11 +367,15 @@ async fn build_job(
         target.map(|(target, set)| StatefulSetLayout::read(set, target, members)).transpose();
     let layout = layout.map_err(wrong)?;
     let store = match status.source.as_ref().and_then(|source| source.store.as_ref()) {
-        Some(point) if matches!(step, decide::VolumeStep::Probe | decide::VolumeStep::Build) => {
+        Some(point) if step.reads_source() => {
             let stores: Api<BackupStore> = context.api_beside(restore);
             stores.get_opt(&point.name).await?
         }
         _ => None,
+    };
+    let transfer = match store.as_ref().is_some_and(BackupStore::is_managed) {
+        true => Some(transfer::offer(context, restore).await?),
+        false => None,
     };
     let image = pod_image(context, restore).ok_or_else(|| wrong(NO_IMAGE.to_owned()))?;
     let writer = RestoreJobBuilder {
@@ -360,6 +383,7 @@ async fn build_job(
         status,
         layout: layout.as_ref(),
         store: store.as_ref(),
+        transfer,
         image,
         seen,
     };

@@ -4,7 +4,8 @@
 //!   definitions ─▶ HTTP ─▶ Lease ─▶ a controller per kind and namespace ─▶ stop: nothing new, finish or interrupt, release the Lease
 //! ```
 //!
-//! An operator that loses the Lease ends at once. Its running backups are interrupted, and Kubernetes starts the process again.
+//! An operator that cannot renew the Lease pauses its controllers, but keeps capturing history. It ends once another one has the
+//! Lease. Its running backups are then interrupted, and Kubernetes starts the process again.
 
 use crate::{
     api, backup, compat,
@@ -13,13 +14,14 @@ use crate::{
     crds::{self, CrdProblem},
     error::OperatorError,
     failure::Failure,
+    fleet,
     http::HttpServer,
     lease::LeaderLease,
     restore, schedule, store,
 };
 use futures::{FutureExt, future::BoxFuture, future::join_all};
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
-use kube::{Api, Client};
+use kube::{Api, Client, api::ListParams};
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tokio::{
     sync::{mpsc, watch},
@@ -50,6 +52,7 @@ pub async fn run_operator(
     mut signals: mpsc::Receiver<()>,
 ) -> Result<(), OperatorError> {
     check_definitions(&client, &settings).await?;
+    check_selector(&client, &settings).await?;
     let (stop, stopping) = watch::channel(false);
     let (interrupt, interrupted) = watch::channel(false);
     tempfile::tempfile_in(&settings.spool)
@@ -84,7 +87,13 @@ pub async fn run_operator(
     let mut controllers = ControllerTasks::start(&context, &stopping);
     let kept = async {
         match &lease {
-            Some(lease) => lease.renew_until_lost().await,
+            Some(lease) => {
+                let show = |is_held: bool| {
+                    context.metrics.leader.set((is_held && !*stopping.borrow()).into());
+                    context.has_lease.send_replace(is_held);
+                };
+                lease.renew_until_lost(show).await
+            }
             None => std::future::pending().await,
         }
     };
@@ -158,7 +167,8 @@ impl ControllerTasks {
         let tasks = watch_scopes(&context.settings)
             .into_iter()
             .flat_map(|scope| scope_controllers(context, &scope, stopping));
-        Self { tasks: tasks.map(tokio::spawn).collect() }
+        let fleet = fleet::run_controller(context.clone(), wait_for_stop(stopping.clone())).boxed();
+        Self { tasks: tasks.chain([fleet]).map(tokio::spawn).collect() }
     }
 
     /// Waits for any controller to end. Controllers end only when told to, so this would be a bug.
@@ -172,19 +182,31 @@ impl ControllerTasks {
     }
 }
 
+async fn wait_for_stop(mut stopping: watch::Receiver<bool>) {
+    let _ = stopping.wait_for(|stopping| *stopping).await;
+}
+
+async fn watch_secrets(
+    context: Arc<OperatorContext>,
+    scope: WatchScope,
+    stop: impl Future<Output = ()>,
+) {
+    let cache = context.cache(scope.0.as_deref().unwrap_or_default());
+    tokio::select! {
+        never = cache.secrets.watch(scope.api(&context.client)) => match never {},
+        () = stop => {}
+    }
+}
+
 /// The controllers for one scope.
 fn scope_controllers(
     context: &Arc<OperatorContext>,
     scope: &WatchScope,
     stopping: &watch::Receiver<bool>,
 ) -> Vec<BoxFuture<'static, ()>> {
-    let stop = || {
-        let mut stopping = stopping.clone();
-        async move {
-            let _ = stopping.wait_for(|stopping| *stopping).await;
-        }
-    };
+    let stop = || wait_for_stop(stopping.clone());
     let mut controllers = vec![
+        watch_secrets(context.clone(), scope.clone(), stop()).boxed(),
         backup::run_controller(context.clone(), scope.clone(), stop()).boxed(),
         schedule::run_controller(context.clone(), scope.clone(), stop()).boxed(),
         restore::run_controller(context.clone(), scope.clone(), stop()).boxed(),
@@ -212,8 +234,23 @@ async fn check_definitions(
     Ok(())
 }
 
+/// Lets the API server parse the selector, so that a mistake ends the operator at its start.
+async fn check_selector(client: &Client, settings: &OperatorSettings) -> Result<(), Failure> {
+    if settings.selector.is_empty() {
+        return Ok(());
+    }
+    let stores: Api<api::BackupStore> = watch_scopes(settings)[0].api(client);
+    match stores.list_metadata(&ListParams::default().labels(&settings.selector).limit(1)).await {
+        Err(kube::Error::Api(status)) if status.code == 400 => Err(Failure::invalid(
+            format!("--selector is invalid: {}", status.message),
+            "use a label selector such as shard=a or '!shard'",
+        )),
+        _ => Ok(()),
+    }
+}
+
 /// One scope for each watched namespace, or one for all.
-fn watch_scopes(settings: &OperatorSettings) -> Vec<WatchScope> {
+pub(crate) fn watch_scopes(settings: &OperatorSettings) -> Vec<WatchScope> {
     match settings.namespaces.is_empty() {
         true => vec![WatchScope(None)],
         false => {

@@ -13,6 +13,8 @@ mod apply;
 mod capture;
 mod findings;
 mod first_backup;
+mod hibernation;
+mod owners;
 mod ready;
 mod recording;
 mod restore_ready;
@@ -36,6 +38,7 @@ use apply::ScheduleActions;
 pub use capture::run_in_pod as run_capture_in_pod;
 use findings::Inspections;
 use futures::{FutureExt, channel::mpsc};
+use hibernation::Hibernation;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::{
@@ -46,6 +49,7 @@ use kube::{
         reflector::{ObjectRef, Store},
     },
 };
+pub(crate) use owners::name_owner;
 use repository::BackupId;
 pub use retention::RetentionRules;
 pub(crate) use retention::{is_schedule_deleted, open_repository, parse_cluster_name};
@@ -303,9 +307,10 @@ pub async fn run_controller(
     stop: impl Future<Output = ()> + Send + Sync + 'static,
 ) {
     let (trigger, triggered) = mpsc::unbounded();
-    context.cache(scope.0.as_deref().unwrap_or_default()).schedule_trigger.get_or_init(|| trigger);
+    let cache = context.cache(scope.0.as_deref().unwrap_or_default());
+    cache.schedule_trigger.get_or_init(|| trigger);
     let controller = scope
-        .controller(&context, "EtcdBackupSchedule")
+        .controller_with(&context, "EtcdBackupSchedule", cache.schedules.clone(), |_| {})
         .reconcile_on(triggered)
         .owns_stream(scope.watch_jobs(&context, &checks::job_selector()))
         .graceful_shutdown_on(stop);
@@ -359,21 +364,37 @@ async fn reconcile(
     let api: Api<EtcdBackup> = context.api_beside(&*schedule);
     let children = list_backups(&context, &api, &schedule).await?;
     let now = Timestamp::now();
-    let decision = decide_next(&schedule, &children, now);
+    let hibernation = Hibernation::observe(&context, &schedule, now).await?;
+    // Runs wait as in a suspended schedule, so the latest missed one follows when etcd wakes.
+    let mut timetable = EtcdBackupSchedule::clone(&schedule);
+    timetable.spec.suspend |= hibernation.pauses_runs(&schedule);
+    let decision = decide_next(&timetable, &children, now);
     let mut decision = decision.unwrap_or_else(|_| ScheduleDecision::do_nothing(&schedule));
     if decision.retains && is_retention_recorded(&context, &schedule).await? {
         // The newer status triggers the schedule again when it reaches the cache.
         return Ok(Action::await_change());
     }
     decision.wake = decision.wake.into_iter().chain(next_check).min();
+    if let Some(wait) = hibernation.write_to(&mut decision.status, schedule.meta().generation, now)
+    {
+        decision.wake_in(wait, now);
+    }
     if let Some(wait) =
         recording::report_history(&context, &schedule, &mut decision.status, now).await
     {
         decision.wake_in(wait, now);
     }
-    ScheduleActions { context: &context, schedule: &schedule, inspections, api, children }
-        .carry_out(decision, now)
-        .await
+    let is_asleep = hibernation::is_asleep(&decision.status);
+    ScheduleActions {
+        context: &context,
+        schedule: &schedule,
+        inspections,
+        api,
+        children,
+        is_asleep,
+    }
+    .carry_out(decision, now)
+    .await
 }
 
 /// Reads a schedule from the API server, because the cache may be older than its last status.

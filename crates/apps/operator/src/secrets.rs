@@ -2,10 +2,12 @@
 //!
 //! Errors, events and statuses never have any of their content. They name only the Secrets and the keys in them.
 
+mod cache;
 mod store_builder;
 mod user_store;
 mod writer_key;
 
+pub(crate) use cache::SecretCache;
 pub use kube::Client as KubeClient;
 pub(crate) use store_builder::StoreBuilder;
 pub use user_store::UserStore;
@@ -16,6 +18,7 @@ use crate::{
     context::OperatorContext,
     failure::{ConditionReason, Failure},
     files::SecretFiles,
+    fleet::access::{find_limits, find_secret_namespace},
 };
 use codec::{Bandwidth, Encoding, Identities, Recipients, TagKeys, TagPolicy};
 use etcd_live::{Identity, TlsOptions};
@@ -44,12 +47,11 @@ impl SecretContent {
         namespace: &str,
         name: &str,
     ) -> Result<Self, Failure> {
-        let secrets: Api<v1::Secret> = Api::namespaced(context.client.clone(), namespace);
-        Self::from_response(secrets.get_opt(name).await?, namespace, name)
+        Self::from_response(context.find_secret(namespace, name).await?.as_deref(), namespace, name)
     }
 
     fn from_response(
-        secret: Option<v1::Secret>,
+        secret: Option<&v1::Secret>,
         namespace: &str,
         name: &str,
     ) -> Result<Self, Failure> {
@@ -59,7 +61,7 @@ impl SecretContent {
                 "create it, or correct its name in the spec",
             ));
         };
-        let data = secret.data.unwrap_or_default();
+        let data = secret.data.clone().unwrap_or_default();
         let data = data.into_iter().map(|(key, value)| (key, value.0)).collect();
         Ok(Self { name: name.to_owned(), data })
     }
@@ -132,10 +134,7 @@ pub async fn resolve_store_with_keys(
 ) -> Result<RepositoryAccess, Failure> {
     let found = self::get_store(context, namespace, store).await?;
     let mut place = resolve_store_object(context, &found).await?;
-    let encryption = found.spec.encryption.as_ref();
-    if let Some(from) = encryption.and_then(|encryption| encryption.identities.as_ref()) {
-        place.identities = read_identities(context, namespace, from).await?;
-    }
+    place.identities = read_store_identities(context, &found).await?;
     Ok(place)
 }
 
@@ -183,7 +182,7 @@ pub async fn resolve_store_object(
 ) -> Result<RepositoryAccess, Failure> {
     let namespace = &found.namespace().unwrap_or_default();
     let spec = &found.spec;
-    let store = open_store(context, namespace, spec).await?;
+    let store = open_store(context, found).await?;
     let (recipients, tag_keys) = read_keys(context, found).await?;
     let bandwidth = shared_bandwidth(context, namespace, spec)?;
     Ok(describe_access(store, spec, (recipients, tag_keys), bandwidth))
@@ -196,10 +195,7 @@ pub(crate) async fn read_keys(
 ) -> Result<(Recipients, TagKeys), Failure> {
     let spec = &store.spec;
     let Some(encryption) = &spec.encryption else { return Ok(Default::default()) };
-    let identities = match &encryption.identities {
-        Some(from) => read_identities(context, &store.namespace().unwrap_or_default(), from).await,
-        None => Ok(Identities::none()),
-    };
+    let identities = read_store_identities(context, store).await;
     let tag_keys = match &identities {
         Ok(identities) => make_tag_keys(store, identities),
         // Backups continue without a usable Secret, which the `Decryptable` condition reports.
@@ -270,15 +266,12 @@ fn shared_bandwidth(
 }
 
 /// Opens a store in the operator's process, from its spec and its Secrets.
-async fn open_store(
-    context: &OperatorContext,
-    namespace: &str,
-    spec: &BackupStoreSpec,
-) -> Result<Store, Failure> {
-    let limits = &context.settings.limits;
+async fn open_store(context: &OperatorContext, found: &BackupStore) -> Result<Store, Failure> {
+    let (limits, spec) = (find_limits(context, found).await?, &found.spec);
     let store =
-        StoreBuilder::in_operator(limits, &spec.url, &spec.options, spec.credentials.is_some())?;
-    let read = |name| SecretContent::read(context, namespace, name);
+        StoreBuilder::in_operator(&limits, &spec.url, &spec.options, spec.credentials.is_some())?;
+    let namespace = find_secret_namespace(context, found).await?;
+    let read = |name| SecretContent::read(context, &namespace, name);
     open_with_secrets(store, &context.files, spec, read).await
 }
 
@@ -300,6 +293,19 @@ async fn open_with_secrets<'a, F: Future<Output = Result<SecretContent, Failure>
         }
     }
     store.open().map_err(|failure| failure.with_names_of(files))
+}
+
+/// Reads the private keys of a store, if it names any.
+pub(crate) async fn read_store_identities(
+    context: &OperatorContext,
+    store: &BackupStore,
+) -> Result<Identities, Failure> {
+    match store.spec.encryption.as_ref().and_then(|encryption| encryption.identities.as_ref()) {
+        Some(from) => {
+            read_identities(context, &find_secret_namespace(context, store).await?, from).await
+        }
+        None => Ok(Identities::none()),
+    }
 }
 
 /// Reads private keys from a Secret.

@@ -3,6 +3,7 @@
 //! * A store is checked when it changes and every ten minutes. After a problem it is checked every minute, and after a failed backup
 //!   at once.
 //! * The status keeps the id of the repository, so that another one is noticed ([`known`]).
+//! * Without `sync`, only the clusters that objects name are listed. Many namespaces may share a URL.
 //! * Manifests are read only once: the listing is kept, and only new backups are read.
 //! * Deleting an object that `sync` has created deletes no backup. An object whose backup is gone is deleted.
 
@@ -31,7 +32,7 @@ use keys::DecryptionKeys;
 use kube::{Resource, ResourceExt, runtime::controller::Action};
 use repository::{ClusterName, Repository, RepositoryError, listing::Listing};
 use std::{
-    collections::HashMap,
+    collections::{BTreeSet, HashMap},
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
@@ -110,11 +111,12 @@ pub async fn run_controller(
     scope: WatchScope,
     stop: impl Future<Output = ()> + Send + Sync + 'static,
 ) {
+    let cache = context.cache(scope.0.as_deref().unwrap_or_default()).stores.clone();
     let controller = scope
-        .controller(&context, "BackupStore")
+        .controller_with(&context, "BackupStore", cache, |_| {})
         .reconcile_all_on(context.store_rechecks.watch_requests())
         .graceful_shutdown_on(stop);
-    context.cache(scope.0.as_deref().unwrap_or_default()).stores.get_or_init(|| controller.store());
+
     crate::controller::drive_controller(controller, context, "BackupStore", reconcile).await;
 }
 
@@ -150,10 +152,10 @@ async fn reconcile(
         // Writing the status triggers the next reconcile earlier.
         return Ok(Action::requeue(RETRY_INTERVAL));
     }
-    let namespace = store.namespace().unwrap_or_default();
-    let keys = DecryptionKeys::check_store_keys(&context, &namespace, &store).await;
+    let keys = DecryptionKeys::check_store_keys(&context, &store).await;
     let objects = stored::list_objects_of_store(&context, &store).await?;
-    let look = StoreCheck { keys, found: check_store(&context, &store, now).await };
+    let named = list_named_clusters(&context, &store, &objects).await?;
+    let look = StoreCheck { keys, found: check_store(&context, &store, named, now).await };
     let found = &look.found;
     let shown = match found {
         Ok(found) => sync_objects(&context, &store, &found.backups(), &objects).await,
@@ -179,7 +181,7 @@ async fn sync_objects(
     backups: &BackupsInStore<'_>,
     objects: &[EtcdBackup],
 ) -> Result<(), Failure> {
-    sync::sync_backups(&context.client, store, backups).await?;
+    sync::sync_backups(context, store, backups).await?;
     stored::report_lost_backups(context, objects, backups.listings, backups.are_all).await
 }
 
@@ -303,9 +305,24 @@ fn count_backups(listings: &[Listing]) -> u64 {
     listings.iter().map(|listing| listing.backups.len() as u64).sum()
 }
 
+/// The clusters that the store's schedules and EtcdBackups name.
+async fn list_named_clusters(
+    context: &OperatorContext,
+    store: &BackupStore,
+    objects: &[EtcdBackup],
+) -> Result<BTreeSet<ClusterName>, Failure> {
+    let namespace = store.namespace().unwrap_or_default();
+    let key = format!("{namespace}/{}/", store.name_any());
+    let schedules = context.cache(&namespace).schedules.find_listed(&key).await?;
+    let templates = schedules.iter().map(|schedule| &schedule.spec.template.spec);
+    let specs = templates.chain(objects.iter().map(EtcdBackup::spec_in_force));
+    Ok(specs.filter_map(|spec| spec.cluster.name.parse().ok()).collect())
+}
+
 async fn check_store(
     context: &OperatorContext,
     store: &BackupStore,
+    mut clusters: BTreeSet<ClusterName>,
     now: Timestamp,
 ) -> Result<UsableStore, Failure> {
     let resolved = secrets::resolve_store_object(context, store).await?;
@@ -325,7 +342,9 @@ async fn check_store(
     let repository = repository.with_keys(&resolved.encoding.tag_keys);
     found.repository = Some(repository.id().to_owned());
     let mut before = context.listings.take(&store.uid().unwrap_or_default());
-    let clusters = repository.clusters().await.map_err(|error| Failure::caused_by(&error))?;
+    if store.spec.sync {
+        clusters.extend(repository.clusters().await.map_err(|error| Failure::caused_by(&error))?);
+    }
     for cluster in clusters {
         let known = before.iter().position(|listing| listing.cluster == cluster);
         let known = known.map(|at| before.swap_remove(at));
@@ -423,8 +442,7 @@ fn build_status(
             let (is, reason, text) = describe_lock(&found.lock);
             set(OBJECT_LOCK, is, reason, &text);
             status.backups = Some(count_backups(&found.listings));
-            let mut authenticated =
-                std::collections::BTreeSet::from_iter(store.list_authenticated().to_vec());
+            let mut authenticated = BTreeSet::from_iter(store.list_authenticated().to_vec());
             let tagged = found.listings.iter().filter(|listing| listing.requires_tags);
             authenticated.extend(tagged.map(|listing| listing.cluster.to_string()));
             status.authenticated_clusters = authenticated.into_iter().collect();

@@ -5,12 +5,15 @@
 
 mod access;
 mod build;
+mod download;
 mod login;
 mod script_files;
 mod traces;
 
 pub use access::{StoreAccess, split_object_url};
 pub use build::{BuiltData, DataToBuild, build_volume, probe_source};
+pub(crate) use download::DOWNLOADED;
+pub use download::Download;
 pub use login::Login;
 
 use crate::{failure::Failure, help::in_objects};
@@ -25,7 +28,11 @@ use script_files::ScriptFiles;
 use serde::{Deserialize, Serialize};
 use snapshot::SnapshotError;
 use source::SourceError;
-use std::{collections::BTreeMap, io, path::PathBuf};
+use std::{
+    collections::BTreeMap,
+    io,
+    path::{Path, PathBuf},
+};
 use units::Revision;
 
 /// What to do with a volume. All steps of a restore get the same request, so each of them can be repeated.
@@ -39,6 +46,9 @@ pub struct VolumeRequest {
     /// How to open the store. Only needed to build new data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub store: Option<StoreAccess>,
+    /// Where the operator offers the snapshot, if the pod has no access to the store.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub download: Option<Download>,
     /// What to build. Only needed to build new data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub contents: Option<DataToBuild>,
@@ -242,7 +252,7 @@ impl VolumeError {
 
 pub(crate) fn io_error(
     action: &'static str,
-    path: &std::path::Path,
+    path: &Path,
 ) -> impl FnOnce(io::Error) -> VolumeError + use<> {
     let path = path.to_owned();
     move |source| VolumeError::Io { action, path, source }
@@ -261,6 +271,14 @@ impl VolumeReport {
 }
 
 impl VolumeRequest {
+    /// Returns how to open the source. A snapshot from the operator is saved in `spool` first.
+    pub async fn access_source(&self, spool: &Path) -> Result<StoreAccess, VolumeError> {
+        match &self.download {
+            Some(download) => download.save_in(spool).await,
+            None => self.store.clone().ok_or(VolumeError::Incomplete("a store")),
+        }
+    }
+
     /// Keeps the preStop hook of Bitnami's chart from removing the member from the old cluster.
     pub fn hold_member(&self) -> Result<VolumeReport, VolumeError> {
         let swap = self.data_dir_swap().ok_or(VolumeError::Incomplete("a member"))?;

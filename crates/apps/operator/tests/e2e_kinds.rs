@@ -54,7 +54,11 @@ async fn until_served(client: &Client) {
 
 fn kind(client: &Client, name: &str) -> Api<DynamicObject> {
     let gvk = GroupVersionKind::gvk("lifeboat.dev", "v1alpha1", name);
-    Api::namespaced_with(client.clone(), "default", &ApiResource::from_gvk(&gvk))
+    let resource = ApiResource::from_gvk(&gvk);
+    match name.starts_with("Cluster") {
+        true => Api::all_with(client.clone(), &resource),
+        false => Api::namespaced_with(client.clone(), "default", &resource),
+    }
 }
 
 /// An object of a kind, as YAML has it.
@@ -281,6 +285,7 @@ async fn the_objects_of_the_guide_are_right(client: &Client) {
         include_str!("../../../../docs/kubernetes/backups.md"),
         include_str!("../../../../docs/kubernetes/schedules.md"),
         include_str!("../../../../docs/kubernetes/restores.md"),
+        include_str!("../../../../docs/kubernetes/fleet.md"),
         include_str!("../../../../docs/migrate/from-coreos-operator.md"),
     );
     // A key that stood there would be taken over as it stands, and nobody could read what is encrypted to it.
@@ -309,7 +314,7 @@ async fn the_objects_of_the_guide_are_right(client: &Client) {
         assert_no_field_is_lost(&object.data["spec"], &made.data["spec"], &kind_name);
         kinds.insert(kind_name);
     }
-    assert_eq!(kinds.len(), 4, "the guide has an object of each kind: {kinds:?}");
+    assert_eq!(kinds.len(), 6, "the guide has an object of each kind: {kinds:?}");
 }
 
 /// The server drops fields that it does not know.

@@ -48,6 +48,7 @@ fn order(manifest: &Manifest, target: VolumeTarget, initial_cluster: String) -> 
         run: "r1".to_owned(),
         target,
         store: None,
+        download: None,
         is_before_swap: false,
         is_below_mount: false,
         member_id: None,

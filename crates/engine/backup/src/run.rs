@@ -61,6 +61,7 @@ use repository::{
     BackupId, ClusterName, Manifest, Repository,
     history::HistoryCatalog,
     lease::{Clock, Holder, SystemClock, Terms, WriterLease},
+    prune::Owners,
     retention::Policy,
 };
 use start::BackupStart;
@@ -157,6 +158,8 @@ pub struct Options {
     /// By a target's name, what is kept there. If the store is full, what need not be kept goes, and the backup is tried
     /// once more.
     pub make_room: BTreeMap<String, Policy>,
+    /// Whose backups that policy may delete. By default, everybody's.
+    pub make_room_owners: Option<Owners>,
     /// The process that writes, for the lease.
     pub holder: Holder,
     /// How long the right to write holds, and how long to wait for it.
@@ -169,6 +172,8 @@ pub struct Options {
     pub back_off: Duration,
     /// The tool and its version, for the manifest.
     pub tool: String,
+    /// Who has requested the backup, for the manifest.
+    pub owner: Option<String>,
 }
 
 impl Default for Options {
@@ -187,12 +192,14 @@ impl Default for Options {
             known_repositories: BTreeMap::new(),
             refuses_second_name: false,
             make_room: BTreeMap::new(),
+            make_room_owners: None,
             holder: Holder::this_process(),
             terms: Terms::default(),
             clock: Arc::new(SystemClock::default()),
             uploads_max: 4,
             back_off: Duration::from_secs(2),
             tool: concat!("lifeboat ", env!("CARGO_PKG_VERSION")).to_owned(),
+            owner: None,
         }
     }
 }

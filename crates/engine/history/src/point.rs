@@ -57,8 +57,9 @@ impl TryFrom<Point> for RestorePoint {
         match &point {
             Point::Latest => Ok(Self::Latest),
             Point::Backup(name) => Ok(Self::Backup(name.clone())),
-            // With anything but a complete name, the error is that no backup has this name.
-            Point::Fixed(base, revision) => Ok(match base.parse() {
+            // Messages omit a name's leading zeros. With anything shorter, the error is that no
+            // backup has this name.
+            Point::Fixed(base, revision) => Ok(match format!("{base:0>37}").parse() {
                 Ok(base) => Self::Fixed(base, *revision),
                 Err(_) => Self::Backup(point.to_string()),
             }),

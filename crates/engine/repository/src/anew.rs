@@ -13,6 +13,9 @@
 //! `<member ID>.rolled-back` records that a user has rolled back the restore that created this
 //! member. The return to the earlier data is then not a loss. Earlier releases ignore it too.
 //!
+//! `<key>-<run>.restored` records that the operator has started a restore, so that a copy of its
+//! object does not run again.
+//!
 //! Where tags are required, a confirmation counts only if an [adoption](crate::adoption) record
 //! lists it.
 //!
@@ -33,6 +36,7 @@ use serde::Serialize;
 const ALONE_SUFFIX: &str = ".alone.json";
 
 const ROLLED_BACK_SUFFIX: &str = ".rolled-back";
+const RESTORED_SUFFIX: &str = ".restored";
 
 /// A note that confirms losses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -196,6 +200,32 @@ impl Repository {
         Ok(create_json(self.store(), &path, &note).await.or_else(accept_existing)?)
     }
 
+    /// Records that the restore request with this key has started as `run`, unless it has before.
+    pub async fn note_restore(
+        &self,
+        cluster: &ClusterName,
+        key: u64,
+        run: &str,
+    ) -> Result<(), RepositoryError> {
+        let note = serde_json::json!({"format": FORMAT});
+        let path = format!("{}{run}{RESTORED_SUFFIX}", restore_notes_prefix(cluster, key));
+        Ok(create_json(self.store(), &path, &note).await.or_else(accept_existing)?)
+    }
+
+    /// Lists the runs of the restore request with this key.
+    pub async fn list_restores(
+        &self,
+        cluster: &ClusterName,
+        key: u64,
+    ) -> Result<Vec<String>, RepositoryError> {
+        let prefix = restore_notes_prefix(cluster, key);
+        let entries = self.store().list(&notes_folder(cluster)).await?;
+        let runs = entries
+            .iter()
+            .filter_map(|entry| entry.path.strip_prefix(&prefix)?.strip_suffix(RESTORED_SUFFIX));
+        Ok(runs.map(str::to_owned).collect())
+    }
+
     pub(crate) async fn list_notes(&self, cluster: &ClusterName) -> Result<Notes, RepositoryError> {
         let prefix = notes_folder(cluster);
         let entries = self.store().list(&prefix).await?;
@@ -251,6 +281,10 @@ impl Listing {
     pub(crate) fn locate(&self, id: BackupId) -> Timestamp {
         self.get(id).map_or(id.started(), |backup| backup.manifest.position())
     }
+}
+
+fn restore_notes_prefix(cluster: &ClusterName, key: u64) -> String {
+    format!("{}{key:016x}-", notes_folder(cluster))
 }
 
 pub(crate) fn notes_folder(cluster: &ClusterName) -> String {

@@ -200,6 +200,9 @@ pub struct Manifest {
     pub history_base: bool,
     /// The tool and its version.
     pub tool: String,
+    /// The Kubernetes object that requested it, such as `EtcdBackupSchedule daily`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub owner: Option<String>,
     /// The name of the host that created it. Earlier releases omit this and the next three fields.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub host: Option<String>,

@@ -19,12 +19,14 @@
 
 mod error;
 mod notes;
+mod owners;
 mod safeguards;
 mod sweep;
 mod unattended;
 
 pub use error::PruneError;
 pub(crate) use notes::PRUNED_SUFFIX;
+pub use owners::{OtherOwner, Owners};
 pub use unattended::UnattendedPruner;
 
 use crate::{
@@ -63,6 +65,8 @@ pub struct PruneOptions {
     /// another host has replaced one, because this host's backups would displace the only ones
     /// that the new key can decrypt.
     pub recipients: Vec<Vec<String>>,
+    /// Limits the policy to one owner's backups. By default, it applies to all.
+    pub owners: Option<Owners>,
 }
 
 impl Default for PruneOptions {
@@ -73,6 +77,7 @@ impl Default for PruneOptions {
             parallel: 8,
             adopted: None,
             recipients: Vec::new(),
+            owners: None,
         }
     }
 }
@@ -211,6 +216,11 @@ impl PrunePlan {
         &self.listing
     }
 
+    /// The history that the plan is based on.
+    pub fn history(&self) -> &HistoryCatalog {
+        &self.history
+    }
+
     /// Keeps what the policy keeps of the authenticated backups, and the history that the others
     /// need.
     async fn of(
@@ -292,8 +302,16 @@ impl PrunePlan {
         }
         let holds = Holds::plan(&mut listing, &mut history, now);
 
-        let candidates: Vec<_> = listing.backups.iter().map(ListedBackup::candidate).collect();
-        let mut decisions = decide_all(&candidates, now, policy);
+        let (mut decisions, history_policies) = match &options.owners {
+            Some(owners) => {
+                (owners.decide(&listing, policy, now), owners.list_history_policies(policy))
+            }
+            None => {
+                let candidates =
+                    Vec::from_iter(listing.backups.iter().map(ListedBackup::candidate));
+                (decide_all(&candidates, now, policy), vec![policy])
+            }
+        };
         let fallen = listing.find_fall(&holds.losses, now);
         if let Some(fallen) = fallen.as_ref().filter(|fallen| fallen.loss.is_none()) {
             safeguards::keep_highest(fallen, &mut decisions);
@@ -318,7 +336,11 @@ impl PrunePlan {
             OldHistory::default()
         } else {
             let doubted = list_doubted_bases(repository, &history, &listing, &decisions).await?;
-            plan_retention(&history, &listing, policy, now, &doubted, &mut decisions)
+            let plan =
+                |policy| plan_retention(&history, &listing, policy, now, &doubted, &mut decisions);
+            // Every policy keeps the end of history, so the smallest deletion satisfies all.
+            let plans = history_policies.into_iter().map(plan);
+            plans.min_by_key(|old| old.objects.len()).unwrap_or_default()
         };
         safeguards::keep_tokens(&listing, &mut decisions);
         // Both are sorted the same way.

@@ -165,6 +165,18 @@ pub enum RetentionReason {
         /// The pin's name.
         name: String,
     },
+    /// Kept: another owner's policy keeps it.
+    #[strum(to_string = "kept by {owner}")]
+    OtherPolicy {
+        /// The owner's name.
+        owner: String,
+    },
+    /// Kept: only its owner may delete it.
+    #[strum(to_string = "belongs to {owner}")]
+    OtherOwner {
+        /// The owner's name.
+        owner: String,
+    },
     /// Kept: the newest that counts.
     #[strum(to_string = "the newest verified")]
     NewestVerified,

@@ -75,7 +75,7 @@ async fn run_pod(world: &World, deployment: &Deployment, endpoint: &str) -> Oper
 }
 
 fn run_as(place: &str) -> Value {
-    json!({ "template": { "spec": { "runAs": place } } })
+    json!({ "template": { "spec": { "runAs": place } }, "history": { "runAs": place } })
 }
 
 #[tokio::test]
@@ -94,12 +94,13 @@ async fn a_capture_moves_to_a_pod_and_back_only_when_its_successor_records() {
         |store: &BackupStore| store.status.as_ref().is_some_and(|s| s.repository_id.is_some());
     world.wait_for("s3", "aware of its repository", has_id).await;
 
-    change_schedule(&world, run_as("Job"), "Current").await;
+    // A store with its own credentials needs no `runAs`.
     let deployment = wait_for_deployment(&world, r#""nodeSelector":{"disk":"ssd"}"#).await;
     assert_eq!(Some(&deployment.owner_references()[0].uid), made.uid().as_ref());
     let pod = deployment.spec.clone().unwrap().template.spec.unwrap();
     assert_eq!(pod.service_account_name.as_deref(), Some("backups"));
     assert_eq!(pod.automount_service_account_token, Some(false));
+    assert_eq!(json!(pod.containers[0].resources)["requests"]["memory"], "32Mi");
     assert_eq!(pod.security_context.unwrap().run_as_non_root, Some(true));
     let crashed = json!({
         "state": { "waiting": { "reason": "CrashLoopBackOff" } },

@@ -1,9 +1,13 @@
 //! Operators that begin, end, and wait for each other.
 
-use crate::e2e_operator::world::{DEPLOY, World, backup_of, plain};
+use crate::e2e_operator::{
+    history::record_value,
+    schedules::schedule,
+    world::{DEPLOY, World, backup_of, plain},
+};
 use k8s_openapi::api::coordination::v1::Lease;
 use kube::{Api, api::PostParams};
-use operator::api::{BackupPhase, EtcdBackup};
+use operator::api::{BackupPhase, EtcdBackup, EtcdBackupSchedule};
 use serde_json::json;
 use std::{collections::HashSet, sync::atomic::Ordering};
 use testbed::Etcd;
@@ -65,6 +69,27 @@ async fn of_two_operators_one_works_and_the_other_takes_over_when_it_stops() {
     world.make::<EtcdBackup>("one", backup_of(&cluster.endpoints(), "s3", json!({}))).await;
     world.wait_for_phase("one", BackupPhase::Succeeded).await;
     assert!(second.stop().await.success());
+}
+
+#[tokio::test]
+async fn leader_records_history_while_the_api_server_is_away_and_then_continues() {
+    let mut world = World::ready_alone().await;
+    let cluster = plain(Etcd::V3_6);
+    world.store("s3", "api-outage", json!({})).await;
+    let leader = world.start_elected_operator("leader", &["--listen", "127.0.0.1:0"]).await;
+    let template = backup_of(&cluster.endpoints(), "s3", json!({}));
+    let history = json!({ "history": { "segmentAge": "1s" } });
+    world.make::<EtcdBackupSchedule>("prod", schedule(template.clone(), history)).await;
+    world.wait_for_schedule("prod", "Recording", "Current").await;
+
+    world.kube.halt();
+    leader.wait_for_log("pausing until the Lease is renewed").await;
+    record_value(&cluster, &leader, "during the outage").await;
+    world.kube.resume();
+    world.wait_until_served("etcdbackups.lifeboat.dev").await;
+    world.make::<EtcdBackup>("after", template).await;
+    world.wait_for_phase("after", BackupPhase::Succeeded).await;
+    assert!(leader.stop().await.success());
 }
 
 #[tokio::test]

@@ -2,6 +2,7 @@
 
 use crate::e2e_operator::{
     pods::{claim, etcd_set, job, make_pod_of_set, remove_pod_of_set, run, wait_until_scaled},
+    repeats::{run_id, run_step},
     world::{World, backup_of, line_of, plain},
 };
 use k8s_openapi::api::core::v1::Endpoints;
@@ -16,7 +17,8 @@ use testbed::{Cluster, Etcd, Security};
 use units::Revision;
 
 /// A key for tests, and what is encrypted to it.
-const IDENTITY: &str = "AGE-SECRET-KEY-1GFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPQ4EGAEX";
+pub(crate) const IDENTITY: &str =
+    "AGE-SECRET-KEY-1GFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPQ4EGAEX";
 const RECIPIENT: &str = "age1zvkyg2lqzraa2lnjvqej32nkuu0ues2s82hzrye869xeexvn73equnujwj";
 
 pub(crate) async fn wait_for_phase(world: &World, name: &str, phase: RestorePhase) -> EtcdRestore {
@@ -26,6 +28,34 @@ pub(crate) async fn wait_for_phase(world: &World, name: &str, phase: RestorePhas
         now == Some(phase)
     };
     world.wait_for(name, "in that phase", is).await
+}
+
+/// Acts as Kubernetes for a confirmed restore of the StatefulSet, until it has succeeded.
+pub(crate) async fn carry_out(world: &World, cluster: &mut Cluster, name: &str) -> EtcdRestore {
+    let id = run_id(&world.all().get(name).await.unwrap());
+    run_step(world, cluster, &id, "probe").await;
+    wait_until_scaled(world, 0).await;
+    cluster.stop(0);
+    remove_pod_of_set(world).await;
+    run_step(world, cluster, &id, "build").await;
+    run_step(world, cluster, &id, "swap").await;
+    wait_until_scaled(world, 1).await;
+    cluster.start(0);
+    make_pod_of_set(world).await;
+    wait_for_phase(world, name, RestorePhase::Succeeded).await
+}
+
+/// A `cluster.statefulSet` that reaches the cluster, for an operator that knows the pod's name.
+pub(crate) fn address_set(cluster: &Cluster) -> Value {
+    let port: u16 = cluster.client_url(0).rsplit(':').next().unwrap().parse().unwrap();
+    json!({ "name": "etcd", "port": port })
+}
+
+/// The testbed's member is not named like the StatefulSet's pod.
+pub(crate) fn name_members(cluster: &Cluster) -> Value {
+    let members =
+        [json!({ "name": cluster.members()[0].name(), "peerUrls": [cluster.peer_url(0)] })];
+    json!({ "statefulSet": { "members": members } })
 }
 
 #[tokio::test]

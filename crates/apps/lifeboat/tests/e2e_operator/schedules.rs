@@ -44,7 +44,7 @@ async fn a_run_that_is_asked_for_is_made_at_once_and_retention_keeps_what_it_say
     let cluster = plain(Etcd::V3_7);
     let _operator = world.start_operator("a");
     world.store("s3", "sched", json!({})).await;
-    // It is looked at again in ten minutes, and retention tells what it has deleted.
+
     world.wait_for::<BackupStore>("s3", "ready", is_ready).await;
     world.make::<EtcdBackup>("by-hand", backup_of(&cluster.endpoints(), "s3", json!({}))).await;
     let by_hand = world.wait_for_phase("by-hand", BackupPhase::Succeeded).await.status.unwrap();
@@ -64,12 +64,11 @@ async fn a_run_that_is_asked_for_is_made_at_once_and_retention_keeps_what_it_say
         run_now(&world, "yearly", run).await;
         answered(&world, "yearly", run, cluster.revision()).await;
     }
-    assert_eq!(world.manifests("sched").len(), 2);
-    let is_told = |backup: &EtcdBackup| {
-        let status = backup.status.clone().unwrap_or_default();
-        conditions::get(&status.conditions, "Stored").is_some_and(|told| told.reason == "Pruned")
-    };
-    world.wait_for::<EtcdBackup>("by-hand", "told to be gone", is_told).await;
+    let manifests = world.manifests("sched");
+    assert_eq!(manifests.len(), 3, "two of the schedule, and the manual one");
+    assert!(manifests[0].contains(&by_hand.backup.unwrap()));
+    let retained = world.wait_for_schedule("yearly", "Retained", "Pruned").await;
+    assert!(retained.contains("no schedule prunes 1 of them"), "{retained}");
     world.remove::<EtcdBackup>("by-hand").await;
     let shows_the_rest = |all: &[EtcdBackup]| {
         let revision = |backup: &EtcdBackup| backup.status.as_ref()?.revision;
@@ -79,6 +78,38 @@ async fn a_run_that_is_asked_for_is_made_at_once_and_retention_keeps_what_it_say
     };
     world.wait_for_listed("that an object whose backup is gone goes too", shows_the_rest).await;
     world.wait_for_event("yearly", "Pruned").await;
+}
+
+#[tokio::test]
+async fn frequent_schedule_keeps_the_backups_of_another_even_after_that_is_deleted() {
+    let world = World::ready().await;
+    let cluster = plain(Etcd::V3_6);
+    let _operator = world.start_operator("a");
+    world.store("s3", "owners", json!({})).await;
+    let template = backup_of(&cluster.endpoints(), "s3", json!({}));
+    for (name, keep) in [("daily", 2), ("hourly", 1)] {
+        let more = json!({ "retention": { "keepLast": keep }, "suspend": true });
+        world.make::<EtcdBackupSchedule>(name, schedule(template.clone(), more)).await;
+    }
+    let run = async |name: &str, value: &str| {
+        cluster.put("run", value);
+        run_now(&world, name, value).await;
+        answered(&world, name, value, cluster.revision()).await;
+    };
+    let list_owners = || {
+        let read = |path: &String| serde_json::from_slice::<Value>(&world.s3.get(path)).unwrap();
+        Vec::from_iter(world.manifests("owners").iter().map(|path| read(path)["owner"].clone()))
+    };
+    let expected = ["daily", "daily", "hourly"].map(|name| format!("EtcdBackupSchedule {name}"));
+
+    for (name, value) in [("daily", "1"), ("daily", "2"), ("daily", "3"), ("hourly", "4")] {
+        run(name, value).await;
+    }
+    run("hourly", "5").await;
+    assert_eq!(list_owners(), expected);
+    world.remove::<EtcdBackupSchedule>("daily").await;
+    run("hourly", "6").await;
+    assert_eq!(list_owners(), expected);
 }
 
 #[tokio::test]

@@ -278,13 +278,10 @@ async fn without_ambient_credentials_a_tenant_gets_nothing_of_the_operator() {
 }
 
 #[tokio::test]
-async fn by_default_only_a_store_without_a_secret_uses_the_identity_of_its_process() {
+async fn by_default_a_tenant_gets_the_identity_only_for_a_store_that_an_administrator_allows() {
     let (world, environment) = (compat::world().await, Environment::new());
-    let _operator = environment.start_operator(&world, &[], "AWS_REGION=default-region");
+    let _operator = environment.start_operator(&world, &[], "AWS_REGION=planted-region");
     assert_secrets_are_isolated(&world, &environment).await;
-    world.make::<BackupStore>("region", environment.store("s3", Some("keys"))).await;
-    failure_of(&world, "region").await;
-    assert!(environment.assert_no_marker().contains("/default-region/s3/"));
 
     let (cluster, in_pod) = (plain(Etcd::V3_6), Environment::new());
     let run_job = async |store: &str| {
@@ -302,9 +299,51 @@ async fn by_default_only_a_store_without_a_secret_uses_the_identity_of_its_proce
     for scheme in SCHEMES {
         let name = format!("{scheme}-ambient");
         world.make::<BackupStore>(&name, environment.store(scheme, None)).await;
-        failure_of(&world, &name).await;
-        assert!(environment.take_requests().contains("planted"), "{scheme}");
+        assert_eq!(failure_of(&world, &name).await, "NotAllowed");
     }
+    environment.assert_no_marker();
     run_job("gcs-ambient").await;
     assert!(in_pod.take_requests().contains("planted-file"));
+
+    let refused: BackupStore = world.all().get("s3-ambient").await.unwrap();
+    let status = refused.status.unwrap();
+    let command = conditions::get(&status.conditions, "Ready").unwrap().message.split('`').nth(1);
+    let kubectl = testbed::from_environment("LIFEBOAT_KUBECTL");
+    let script = command.unwrap().replace("kubectl", kubectl.to_str().unwrap());
+    Run::of(Command::new("sh").args(["-c", &script]).env("KUBECONFIG", world.kubeconfig())).ok();
+    let is_used = async || {
+        let requests = environment.take_requests();
+        requests.contains("planted").then_some(()).ok_or(requests)
+    };
+    world.poll("the allowed store uses the identity", is_used).await;
+
+    // The permission does not follow the store to another server.
+    let patch = r#"{"spec": {"options": {"endpoint": "http://127.0.0.1:1"}}}"#;
+    world.kubectl(&["patch", "bst", "s3-ambient", "--type=merge", "-p", patch]);
+    let is_refused = |store: &BackupStore| {
+        let ready = conditions::get(&store.status.as_ref().unwrap().conditions, "Ready").unwrap();
+        ready.observed_generation == Some(2) && ready.reason == "NotAllowed"
+    };
+    world.wait_for("s3-ambient", "refused again", is_refused).await;
+}
+
+#[tokio::test]
+async fn store_in_the_operators_namespace_uses_its_identity_unless_it_has_a_secret() {
+    let (world, environment) = (compat::world().await, Environment::new());
+    let args = world.args(&["--no-leader-election"]);
+    let variables = format!("{} AWS_REGION=default-region", all_sources());
+    let mut command = environment.command(args, &variables);
+    // The administrator's kubeconfig makes the test's namespace the operator's own.
+    command.env("KUBECONFIG", world.kubeconfig());
+    let _operator = world.spawn("a", command);
+
+    world.secret("keys", [("access-key-id", "tenant"), ("secret-access-key", "a2V5")]).await;
+    world.make::<BackupStore>("region", environment.store("s3", Some("keys"))).await;
+    failure_of(&world, "region").await;
+    assert!(environment.assert_no_marker().contains("/default-region/s3/"));
+    for scheme in SCHEMES {
+        world.make::<BackupStore>(scheme, environment.store(scheme, None)).await;
+        failure_of(&world, scheme).await;
+        assert!(environment.take_requests().contains("planted"), "{scheme}");
+    }
 }

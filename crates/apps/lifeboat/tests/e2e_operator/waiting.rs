@@ -11,7 +11,10 @@ use kube::{
     api::{ApiResource, DynamicObject, ListParams, PostParams},
     runtime::wait::{await_condition, conditions::is_crd_established},
 };
-use operator::api::{BackupPhase, EtcdBackup};
+use operator::{
+    api::{BackupPhase, EtcdBackup, EtcdBackupSchedule},
+    conditions,
+};
 use serde::de::DeserializeOwned;
 use std::{
     fmt::Debug,
@@ -110,6 +113,16 @@ impl World {
             backup.status.as_ref().is_some_and(|status| status.phase == Some(phase))
         };
         self.wait_for(name, "in that phase", is).await
+    }
+
+    /// Waits until a schedule's condition has this reason or status, and returns its message.
+    pub(crate) async fn wait_for_schedule(&self, name: &str, type_: &str, state: &str) -> String {
+        let find = |schedule: &EtcdBackupSchedule| {
+            let found = conditions::get(&schedule.status.as_ref()?.conditions, type_)?;
+            (found.status == state || found.reason == state).then(|| found.message.clone())
+        };
+        let what = format!("{type_}: {state}");
+        find(&self.wait_for(name, &what, |schedule| find(schedule).is_some()).await).unwrap()
     }
 
     /// Waits until an object is gone.

@@ -32,6 +32,9 @@ use testbed::{Cluster, Etcd, Fault, FaultProxy, Identity, KubeApi, S3, Security,
 /// What is installed in a cluster.
 pub(crate) const DEPLOY: &str = "../../../deploy/operator";
 
+/// The operator's own namespace.
+pub(crate) const HOME: &str = "lifeboat";
+
 /// The API server, a client of it, a store, and a folder.
 pub(crate) struct World {
     pub(crate) client: Client,
@@ -50,11 +53,14 @@ impl World {
 
     async fn of(kube: KubeApi, namespace: &str) -> Self {
         let folder = tempfile::tempdir().unwrap();
-        let text = std::fs::read_to_string(kube.kubeconfig()).unwrap();
-        let text = text.replace("context: {", &format!("context: {{namespace: {namespace}, "));
-        let kubeconfig = folder.path().join("kubeconfig");
-        std::fs::write(&kubeconfig, text).unwrap();
-        let kubeconfig = Kubeconfig::read_from(kubeconfig).unwrap();
+        let copy_kubeconfig = |from: &Path, name: &str, namespace: &str| {
+            let text = std::fs::read_to_string(from).unwrap();
+            let text = text.replace("context: {", &format!("context: {{namespace: {namespace}, "));
+            std::fs::write(folder.path().join(name), text).unwrap();
+        };
+        copy_kubeconfig(kube.kubeconfig(), "kubeconfig", namespace);
+        copy_kubeconfig(kube.kubeconfig_of_operator(), "kubeconfig-of-operator", HOME);
+        let kubeconfig = Kubeconfig::read_from(folder.path().join("kubeconfig")).unwrap();
         let options = KubeConfigOptions::default();
         let config = Config::from_custom_kubeconfig(kubeconfig, &options).await.unwrap();
         let client = Client::try_from(config).unwrap();
@@ -99,7 +105,7 @@ impl World {
         self
     }
 
-    async fn store_secret(&self) {
+    pub(crate) async fn store_secret(&self) {
         let identity = Identity::Admin;
         let keys =
             [("access-key-id", identity.access_key()), ("secret-access-key", identity.secret())];
@@ -126,6 +132,13 @@ impl World {
         let run = command.output().unwrap();
         assert!(run.status.success(), "{}", String::from_utf8_lossy(&run.stderr));
         String::from_utf8(run.stdout).unwrap()
+    }
+
+    /// Applies an object of any kind.
+    pub(crate) fn apply(&self, object: &Value) {
+        let file = self.folder.path().join("object.json");
+        std::fs::write(&file, object.to_string()).unwrap();
+        self.kubectl(&["apply", "-f", file.to_str().unwrap()]);
     }
 
     pub(crate) async fn install_kinds(&self) {
@@ -224,7 +237,7 @@ impl World {
 
     /// The namespace of the Lease of elected operators.
     pub(crate) fn lease_namespace(&self) -> &str {
-        if self.kube.shared().is_some() { &self.namespace } else { "lifeboat" }
+        if self.kube.shared().is_some() { &self.namespace } else { HOME }
     }
 
     /// One that works when it has the Lease, and has the right to it.
@@ -272,7 +285,10 @@ impl World {
 
     pub(crate) fn spawn(&self, name: &str, mut command: Command) -> Operator {
         let log = self.folder.path().join(format!("{name}.log"));
-        command.env("KUBECONFIG", self.kube.kubeconfig_of_operator()).env("POD_NAME", name);
+        if command.get_envs().all(|(variable, _)| variable != "KUBECONFIG") {
+            command.env("KUBECONFIG", self.folder.path().join("kubeconfig-of-operator"));
+        }
+        command.env("POD_NAME", name);
         let file = File::create(&log).unwrap();
         let child = testbed::end_with_test(&mut command)
             .stderr(file)
@@ -393,6 +409,14 @@ impl Drop for Operator {
 /// A part of a private key that is told as it is, whatever becomes of its lines.
 pub(crate) fn line_of(key: &str) -> &str {
     key.lines().nth(1).expect("a key has lines")
+}
+
+/// The object with this name in a page of the manual.
+pub(crate) fn find_in_manual(page: &str, name: &str) -> Value {
+    let page = std::fs::read_to_string(format!("../../../docs/kubernetes/{page}")).unwrap();
+    let blocks = page.split("```yaml\n").skip(1).filter_map(|rest| rest.split("```").next());
+    let mut objects = blocks.map(|yaml| serde_saphyr::from_str::<Value>(yaml).unwrap());
+    objects.find(|object| object["metadata"]["name"] == name).expect("the page has that object")
 }
 
 /// An etcd of one member, without TLS.

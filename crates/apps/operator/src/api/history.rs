@@ -1,6 +1,6 @@
 //! History: how a schedule records it, and what a restore takes of it.
 
-use super::{StorePoint, schemas::TimeSchema};
+use super::{RunAs, StorePoint, schemas::TimeSchema};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -10,6 +10,10 @@ use units::Revision;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct HistorySpec {
+    /// Capture in the `Operator`, or with `Job` in a Deployment. Default: in a Deployment if the
+    /// template has `runAs: Job` or the BackupStore has its own `credentials`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub run_as: Option<RunAs>,
     /// Maximum delay before changes are uploaded, from `1s` to `5m`. Default: `10s`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(regex(pattern = r"^([0-9]+[smhd])+$"))]

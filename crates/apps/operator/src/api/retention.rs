@@ -39,7 +39,7 @@ pub struct RetentionSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(regex(pattern = SPAN))]
     pub keep_history: Option<String>,
-    /// Maximum total stored size of the cluster's backups: `50GiB`.
+    /// Maximum total stored size of the schedule's backups: `50GiB`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(regex(pattern = r"^[0-9]+ ?([kKmMgGtT]i?)?B?$"))]
     pub max_total_size: Option<String>,

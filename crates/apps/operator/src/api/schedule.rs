@@ -79,13 +79,13 @@ pub struct EtcdBackupScheduleSpec {
     #[serde(default)]
     #[schemars(range(min = 0, max = 86400))]
     pub jitter_seconds: i64,
-    /// Retention policy. Applies to all of the cluster's backups in the store, including manual
-    /// ones and those of other schedules; the stricter policy wins. Default: keep all.
+    /// Retention policy for this schedule's backups. It never deletes those of other schedules or
+    /// manual EtcdBackups. Default: keep all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retention: Option<RetentionSpec>,
     /// Continuous backup for point-in-time recovery (PITR) to any revision or second, for the
-    /// template's cluster and store. `{}` enables the defaults. Runs in the operator, or with
-    /// `runAs: Job` in a Deployment with the template's `job` options. Default: disabled.
+    /// template's cluster and store. `{}` enables the defaults. Its Deployment has the
+    /// template's `job` options. Default: disabled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history: Option<HistorySpec>,
     /// Restore drills: a Job restores a point, starts etcd on it and stores a report. To start one
@@ -133,11 +133,12 @@ pub struct EtcdBackupScheduleStatus {
     /// `Ready`: restorable backups are being stored on schedule. `Protected`: the verdict of
     /// `lifeboat status`. `Retained`: retention was applied after the last backup.
     /// `RevisionFallen`: etcd's revision is below one in an earlier backup or in history.
-    /// `Recording`: history can restore the latest changes. `CaptureDeployed`: with `runAs: Job`, a
+    /// `Recording`: history can restore the latest changes. `CaptureDeployed`: a
     /// Deployment captures history; if false, the operator does. `DrillPassed`,
     /// `VerificationPassed`: the result of the last run. `ClusterNameShared`: the store has another
     /// cluster's backups under this name. `RestoreReady`: a restore of the StatefulSet could start
-    /// without preparation.
+    /// without preparation. `Hibernating`: the StatefulSet has no replicas, and history has all its
+    /// writes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(with = "Vec<ConditionSchema>")]
     pub conditions: Vec<Condition>,

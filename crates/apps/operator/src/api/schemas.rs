@@ -59,6 +59,32 @@ declare_schema!(TolerationSchema, {
     },
 });
 
+declare_schema!(SelectorSchema, {
+    "type": "object",
+    "properties": {
+        "matchLabels": {
+            "description": "Labels that must all be present.",
+            "type": "object",
+            "additionalProperties": { "type": "string" },
+        },
+        "matchExpressions": {
+            "description": "Requirements that must all hold.",
+            "type": "array",
+            "items": {
+                "type": "object",
+                "required": ["key", "operator"],
+                "properties": {
+                    "key": { "description": "Label key.", "type": "string" },
+                    "operator": {
+                        "description": "Comparison.", "type": "string", "enum": ["In", "NotIn", "Exists", "DoesNotExist"],
+                    },
+                    "values": { "description": "Label values.", "type": "array", "items": { "type": "string" } },
+                },
+            },
+        },
+    },
+});
+
 // Claims of devices are left out: they are of no use here, and older servers do not know them.
 declare_schema!(ResourcesSchema, {
     "type": "object",

@@ -42,8 +42,8 @@ pub struct BackupStoreSpec {
     /// files are not allowed.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub options: BTreeMap<String, String>,
-    /// Store credentials. Default: the operator's cloud identity (IRSA, workload identity), unless
-    /// it runs with `--no-ambient-credentials`. A Job uses its pod's identity.
+    /// Store credentials. Default: the operator's cloud identity (IRSA, workload identity), in its
+    /// own namespace and through a ClusterBackupStore. A Job uses its pod's identity.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub credentials: Option<StoreCredentials>,
     /// CA certificates for the store, as PEM. Default: the system CAs.
@@ -131,7 +131,8 @@ pub struct BackupStoreStatus {
     /// Object generation that this status describes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
-    /// Number of backups at the last check (every ten minutes).
+    /// Number of backups at the last check (every ten minutes). Without `sync`, only the clusters
+    /// that this namespace's objects name are counted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backups: Option<u64>,
     /// Time of the last check.

@@ -11,7 +11,7 @@ use crate::{
     context::OperatorContext,
     failure::{ConditionReason, Failure},
     metrics::BackupLabels,
-    schedule::RetentionRules,
+    schedule::{RetentionRules, name_owner},
     secrets,
     store::KnownRepository,
 };
@@ -234,6 +234,8 @@ pub(super) async fn prepare_task(
     let has_capture = context.captures.is_writing_to(&BackupLabels::of_spec(namespace, spec));
     let options = &mut task.job.options;
     options.make_room = RetentionRules::cleanup_policies(rules.as_ref(), &spec.store_name);
+    options.make_room_owners = rules.and_then(|rules| rules.owners);
+    options.owner = Some(name_owner(backup));
     options.terms = lease_terms(has_capture);
     options.tool = super::manifest_tool(backup);
     Ok(task)

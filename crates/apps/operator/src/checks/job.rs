@@ -102,6 +102,7 @@ pub(super) async fn prepare_job(
     let because = |cause| move |failure| (cause, failure);
     let store = secrets::get_store(context, &namespace, &schedule.spec.template.spec.store_name);
     let store = store.await.map_err(because(DrillCause::RepositoryError))?;
+    store.check_usable_in_pods().map_err(because(DrillCause::RepositoryError))?;
     let credentials = store.spec.credentials.iter().map(|from| &from.secret_name);
     let names: Vec<_> = credentials.chain(store.spec.ca.iter().map(|ca| &ca.secret_name)).collect();
     for secret in names {

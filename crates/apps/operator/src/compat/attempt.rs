@@ -295,7 +295,7 @@ impl PlainFileAttempt<'_> {
                 read.map_err(prefix_field("spec.clientTLSSecret"))?
             }
         };
-        let allowed = self.context.settings.limits.connect_options();
+        let allowed = self.context.settings.limits_in(&self.namespace()).connect_options();
         let connector = Connector::new(ConnectOptions { tls, ..allowed });
         let connector =
             connector.map_err(|error| Failure::of_field("spec.clientTLSSecret", &error))?;

@@ -115,7 +115,7 @@ impl BackupDestination {
         context: &OperatorContext,
         namespace: &str,
     ) -> Result<Store, Failure> {
-        let limits = &context.settings.limits;
+        let limits = &context.settings.limits_in(namespace);
         let mut store =
             StoreBuilder::in_operator(limits, &self.url, &self.options, self.secret.is_some())
                 .map_err(prefix_field(self.field))?;

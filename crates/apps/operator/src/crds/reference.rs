@@ -6,8 +6,8 @@ use std::fmt::Write;
 
 const ABOUT: &str = "# Kubernetes CRD reference
 
-The custom resources in `lifeboat.dev/v1alpha1` are namespaced and can only reference Secrets,
-stores and claims in their own namespace. `kubectl get lifeboat` lists them all. See also the
+The custom resources in `lifeboat.dev/v1alpha1` can only reference Secrets, stores and claims in their
+own namespace. `kubectl get lifeboat` lists them, except for the two cluster-scoped kinds. See also the
 [operator overview](../kubernetes/overview.md) and the
 [CoreOS-compatible EtcdBackup](#etcdbackup-of-the-coreos-operator).
 
@@ -79,6 +79,8 @@ struct ReferencePage {
     text: String,
     /// The schemas of shared parts that were found so far.
     shared: Vec<(String, Value)>,
+    /// The specs of the kinds on the page.
+    specs: Vec<(String, Value)>,
     /// The title of the current section.
     section: String,
     listed: Vec<ListedField>,
@@ -91,9 +93,19 @@ impl ReferencePage {
         let (kind, about) = (text(&names["kind"]), text(&schema["description"]));
         let (plural, short) = (text(&names["plural"]), text(&names["shortNames"][0]));
         self.put(&format!("\n## {kind}\n\n{about} Resource: `{plural}` (`{short}`).\n"));
-        for part in ["spec", "status"] {
-            self.add_section("###", &format!("{kind} {part}"), "", &schema["properties"][part]);
+        let [mut spec, status] = ["spec", "status"].map(|part| schema["properties"][part].clone());
+        let mut about = String::new();
+        // A cluster-scoped kind has the fields of its namespaced one, which comes first.
+        if let Some((base, fields)) =
+            self.specs.iter().find(|(base, _)| kind == format!("Cluster{base}"))
+        {
+            let own = spec["properties"].as_object_mut().expect("a spec has fields");
+            own.retain(|name, _| fields["properties"].get(name).is_none());
+            about = format!("Also has the fields of {}.", section_link(&format!("{base} spec")));
         }
+        self.add_section("###", &format!("{kind} spec"), &about, &spec);
+        self.add_section("###", &format!("{kind} status"), "", &status);
+        self.specs.push((kind.to_owned(), spec));
     }
 
     /// Adds the CoreOS operator's kind, which has the same name as one of ours.

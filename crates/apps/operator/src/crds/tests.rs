@@ -89,6 +89,7 @@ fn of_several_ways_to_say_a_thing_exactly_one_is_wanted() {
         "EtcdRestore.spec.source",
         "EtcdRestore.spec.target",
         "EtcdRestore.spec.target.statefulSet.cluster",
+        "ClusterBackupStore.spec",
     ];
     assert_eq!(found, expected);
 }

@@ -69,6 +69,10 @@ pub enum ConditionReason {
     KeyMissing,
     /// The point to restore has a loss that the spec does not accept.
     KnownLoss,
+    /// A copy of the restore has used its confirmation.
+    AlreadyRestored,
+    /// The restore needs the confirmation that only this object can have.
+    NotConfirmed,
     /// The backup to restore does not exist.
     BackupMissing,
     /// The backup to restore is still being made.

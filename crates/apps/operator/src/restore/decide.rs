@@ -70,6 +70,11 @@ pub enum VolumeStep {
 }
 
 impl VolumeStep {
+    /// Whether the step fetches the point.
+    pub(super) fn reads_source(self) -> bool {
+        matches!(self, Self::Probe | Self::Build)
+    }
+
     /// The name in labels and in the arguments of `lifeboat volume`.
     pub fn as_str(self) -> &'static str {
         match self {

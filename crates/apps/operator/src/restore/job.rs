@@ -9,6 +9,7 @@ use super::{
     layout::StatefulSetLayout,
     logins::SecretLogin,
     record,
+    transfer::Transfer,
     verify::planned_cluster,
 };
 use crate::{
@@ -16,7 +17,10 @@ use crate::{
     job::{build_job, build_pod},
     mounts::PodMounts,
     security::PodSecurity,
-    volume::{DataToBuild, Login, StoreAccess, VolumeRequest, VolumeTarget, split_object_url},
+    volume::{
+        DOWNLOADED, DataToBuild, Download, Login, StoreAccess, VolumeRequest, VolumeTarget,
+        split_object_url,
+    },
 };
 use k8s_openapi::api::{batch::v1::Job, core::v1::VolumeMount};
 use kube::ResourceExt;
@@ -65,6 +69,8 @@ pub(super) struct RestoreJobBuilder<'a> {
     pub(super) layout: Option<&'a StatefulSetLayout<'a>>,
     /// The BackupStore, if the source is in one.
     pub(super) store: Option<&'a BackupStore>,
+    /// Set if the pods get the point from the operator instead of that store.
+    pub(super) transfer: Option<Transfer>,
     /// The operator's image.
     pub(super) image: &'a str,
     /// The observed state.
@@ -95,12 +101,19 @@ impl RestoreJobBuilder<'_> {
             files.mounts.push(json!(mount));
         }
         files.mount_tmp("lifeboat-tmp");
-        let fetches = matches!(step, VolumeStep::Probe | VolumeStep::Build);
+        let fetches = step.reads_source();
+        let download = self.transfer.as_ref().map(|Transfer { url, key }| Download {
+            url: url.clone(),
+            key: files.mount_secret("identities", &key.secret_name).join(&key.key),
+        });
         let ordinal = i32::try_from(index).unwrap_or(i32::MAX);
         let request = VolumeRequest {
             run: run.clone(),
             target: self.volume_target(index, &mount),
-            store: fetches.then(|| self.store_access(&mut files)).transpose()?,
+            store: (fetches && download.is_none())
+                .then(|| self.store_access(&mut files))
+                .transpose()?,
+            download,
             contents: fetches.then(|| self.data_to_build()).transpose()?,
             is_before_swap: step == VolumeStep::Undo
                 && self.status.failure.as_ref().is_some_and(|it| it.phase < RestorePhase::Swapping),
@@ -219,7 +232,11 @@ impl RestoreJobBuilder<'_> {
     fn data_to_build(&self) -> Result<DataToBuild, String> {
         let source = self.status.source.clone().unwrap_or_default();
         let parse = |text: &str, what: &str| format!("invalid {what} name {text:?}");
-        let backup = match &source.store {
+        let object = match &self.transfer {
+            Some(_) => Some(DOWNLOADED.to_owned()),
+            None => source.url.as_deref().and_then(split_object_url).map(|(_, path)| path),
+        };
+        let backup = match source.store.as_ref().filter(|_| object.is_none()) {
             Some(point) => {
                 let cluster =
                     point.cluster.parse().map_err(|_| parse(&point.cluster, "cluster"))?;
@@ -232,7 +249,7 @@ impl RestoreJobBuilder<'_> {
         let bump = bump_past(highest, self.status.revision.unwrap_or_default(), BUMP_AUTO);
         Ok(DataToBuild {
             backup,
-            object: source.url.as_deref().and_then(split_object_url).map(|(_, path)| path),
+            object,
             initial_cluster: initial_cluster(self.restore, self.status),
             token: cluster_token(self.restore),
             target_version: self.restore.spec.target_version.clone(),
@@ -279,6 +296,7 @@ mod tests {
             status,
             layout: Some(&layout),
             store: Some(&store),
+            transfer: None,
             image: "lifeboat:1",
             seen: &ObservedState::default(),
         };

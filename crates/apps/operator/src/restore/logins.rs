@@ -2,8 +2,8 @@
 
 use crate::{api::ClusterAccess, context::OperatorContext, failure::Failure, volume::Login};
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::{Container, PodSpec, Secret};
-use kube::{Api, ResourceExt};
+use k8s_openapi::api::core::v1::{Container, PodSpec};
+use kube::ResourceExt;
 use std::path::Path;
 
 /// The name of the login that verifies the restored cluster.
@@ -51,10 +51,10 @@ pub(super) async fn list_logins(
         };
         (secret, login)
     });
-    let secrets: Api<Secret> = Api::namespaced(context.client.clone(), namespace);
+
     let mut logins = Vec::new();
     for (secret, login) in own.into_iter().chain(root) {
-        let Some(found) = secrets.get_metadata_opt(&secret).await? else { continue };
+        let Some(found) = context.find_secret(namespace, &secret).await? else { continue };
         let writers = found.managed_fields().iter().filter(|entry| {
             entry.fields_v1.as_ref().is_some_and(|fields| fields.0["f:data"].is_object())
         });

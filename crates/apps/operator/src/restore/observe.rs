@@ -10,7 +10,7 @@ use super::{
     obstacles::find_controllers,
     old_data,
     point::resolve_point,
-    startup,
+    startup, stored_record,
     target::survey_target,
     verify,
 };
@@ -207,8 +207,19 @@ async fn list_claim_users(
     Ok(found.into_iter().filter(uses).map(|pod| format!("pod {}", pod.name_any())).collect())
 }
 
-/// Finds the backup that the source stands for.
+/// Finds the backup that the source stands for, unless the store shows an earlier run.
 async fn resolve_source(
+    context: &OperatorContext,
+    restore: &EtcdRestore,
+) -> Result<ResolvedSource, SourceError> {
+    let resolved = select_source(context, restore).await?;
+    if restore.status.as_ref().is_some_and(|status| status.phase == Some(RestorePhase::Checking)) {
+        stored_record::check_first_run(context, restore, resolved.source.store.as_ref()).await?;
+    }
+    Ok(resolved)
+}
+
+async fn select_source(
     context: &OperatorContext,
     restore: &EtcdRestore,
 ) -> Result<ResolvedSource, SourceError> {

@@ -5,6 +5,7 @@
 
 use super::{
     decide::{ResolvedSource, SOURCE_REFRESH_INTERVAL, SourceError},
+    later_writes,
     target::survey_target,
 };
 use crate::{
@@ -70,6 +71,9 @@ pub(super) async fn resolve_point(
             in_objects(&refused.advice().selecting(&selection)),
         )
     })?;
+    if kept.is_none() {
+        later_writes::check(context, restore, &asked, &point).await?;
+    }
     if is_confirmed && kept.is_none() {
         // Nobody has to take the hold back, however the restore ends: it expires.
         point.access.hold_point(chosen).await;

@@ -37,6 +37,8 @@ pub(super) struct ScheduleActions<'a> {
     pub(super) inspections: &'a Inspections,
     pub(super) api: Api<EtcdBackup>,
     pub(super) children: Vec<EtcdBackup>,
+    /// Whether the cluster is hibernating.
+    pub(super) is_asleep: bool,
 }
 
 impl ScheduleActions<'_> {
@@ -188,6 +190,7 @@ impl ScheduleActions<'_> {
         let Self { context, schedule, .. } = *self;
         let template = &schedule.spec.template;
         let mut labels = template.labels.clone();
+        labels.extend(context.settings.pick_selected_labels(schedule));
         labels.insert(SCHEDULE_LABEL.to_owned(), short_name(&schedule.name_any()));
         let mut backup = EtcdBackup::new(name, template.spec.clone());
         backup.metadata = ObjectMeta {
@@ -225,7 +228,8 @@ impl ScheduleActions<'_> {
         let Some(planned) = planned else {
             return Ok(None);
         };
-        self.report_shared_name(planned.plan.listing(), status, now).await;
+        self.report_shared_name((planned.plan.listing(), planned.plan.history()), status, now)
+            .await;
         if is_name_shared(status) {
             return Err(Failure::new(
                 ConditionReason::ClusterNameShared,
@@ -253,26 +257,27 @@ impl ScheduleActions<'_> {
         let mut set = |is: bool, reason: &str, text: &str| {
             conditions::set(&mut status.conditions, RETAINED, is, reason, text, generation, now);
         };
-        let PruneSummary { removed, left, present, kept, keeps_all, ambiguity } = match applied {
-            Ok(pruned) => pruned,
-            Err(failure) => {
-                let (reason, text) = (failure.reason.as_str(), failure.text());
-                tracing::warn!(
-                    schedule = schedule.name_any(),
-                    reason,
-                    error = text,
-                    "retention failed"
-                );
-                // Only a new reason is reported: writing the status triggers a reconcile, and the
-                // message may be different each time.
-                if before.as_deref() != Some(reason) {
-                    let text = format!("{text}; retrying every minute");
-                    set(false, reason, &text);
-                    context.publish_warning(schedule, "PruneFailed", &text).await;
+        let PruneSummary { removed, left, unmanaged, present, kept, keeps_all, ambiguity } =
+            match applied {
+                Ok(pruned) => pruned,
+                Err(failure) => {
+                    let (reason, text) = (failure.reason.as_str(), failure.text());
+                    tracing::warn!(
+                        schedule = schedule.name_any(),
+                        reason,
+                        error = text,
+                        "retention failed"
+                    );
+                    // Only a new reason is reported: writing the status triggers a reconcile, and the
+                    // message may be different each time.
+                    if before.as_deref() != Some(reason) {
+                        let text = format!("{text}; retrying every minute");
+                        set(false, reason, &text);
+                        context.publish_warning(schedule, "PruneFailed", &text).await;
+                    }
+                    return Vec::new();
                 }
-                return Vec::new();
-            }
-        };
+            };
         match kept {
             None if keeps_all => {
                 let text = format!(
@@ -284,8 +289,14 @@ impl ScheduleActions<'_> {
                 let ambiguity = ambiguity.map_or_else(String::new, |text| {
                     format!("; spec.retention.keepWithin: {text}")
                 });
+                let unmanaged = match unmanaged {
+                    0 => String::new(),
+                    count => format!(
+                        "; no schedule prunes {count} of them, which belong to manual EtcdBackups or deleted schedules"
+                    ),
+                };
                 let text = format!(
-                    "backups outside the retention policy are deleted: the cluster has {left} backups in the store, from all sources{ambiguity}"
+                    "backups outside the retention policy are deleted: the cluster has {left} backups in the store, from all sources{unmanaged}{ambiguity}"
                 );
                 set(true, "Pruned", &text);
             }

@@ -1,7 +1,8 @@
-//! Runs a capture of history for each schedule that asks for one: in the operator, or with
-//! `runAs: Job` in a Deployment.
+//! Runs a capture of history for each schedule that asks for one: in a Deployment, or in the
+//! operator.
 //!
 //! * Two captures at once are safe, so a capture that moves stops only when its successor records.
+//! * Unless the spec says where, a capture starts in the operator, and moves if a pod can use the store.
 //! * The operator also captures where no pod can, and the condition `CaptureDeployed` reports why.
 //! * That condition tells the next operator whether a handover to a pod is still in progress.
 
@@ -12,16 +13,17 @@ mod in_pod;
 
 use super::{
     parse_times,
-    recording::{HANDING_OVER, judge_capture, was_captured_by_operator},
+    recording::{DEPLOYED, HANDING_OVER, judge_capture, was_captured_by_operator},
 };
 use crate::{
     api::{EtcdBackupSchedule, HistorySpec, RunAs},
     captures::{CaptureStatus, Verdict},
-    conditions::ConditionStatus,
+    conditions::{self, ConditionStatus},
     context::OperatorContext,
     controller::WatchScope,
     failure::{ConditionReason, Failure},
     metrics::{BackupLabels, ObjectLabels},
+    secrets,
 };
 use deployed::DeployedCapture;
 use deployment::{CaptureWorkloads, deployment_name};
@@ -110,7 +112,10 @@ fn start_task(
     let (context, workloads, captured) = (context.clone(), workloads.clone(), schedule.clone());
     let handle = tokio::spawn(async move {
         // Requests for Deployments are staggered. A capture in the operator takes its own turn.
-        if options.is_none() || captured.spec.template.spec.run_as == RunAs::Job {
+        if options.is_none()
+            || find_requested_place(&captured) == Some(RunAs::Job)
+            || had_deployment(&captured)
+        {
             tokio::select! {
                 _ = wait_for_turn(Duration::ZERO) => {}
                 _ = &mut unwanted => return,
@@ -133,6 +138,17 @@ fn start_task(
     Some(CaptureTask { schedule, wanted: Some(wanted), handle })
 }
 
+/// Where the spec wants the capture to run, if it says so.
+fn find_requested_place(schedule: &EtcdBackupSchedule) -> Option<RunAs> {
+    // The template has `Operator` by default, so that is no request.
+    let of_template = Some(schedule.spec.template.spec.run_as).filter(|it| *it == RunAs::Job);
+    schedule.spec.history.as_ref()?.run_as.or(of_template)
+}
+
+fn had_deployment(schedule: &EtcdBackupSchedule) -> bool {
+    schedule.status.as_ref().is_some_and(|it| conditions::get(&it.conditions, DEPLOYED).is_some())
+}
+
 /// Decides where a schedule's capture runs, and publishes its state.
 struct CaptureKeeper<'a> {
     capture: &'a ScheduleCapture,
@@ -144,15 +160,16 @@ struct CaptureKeeper<'a> {
 impl CaptureKeeper<'_> {
     async fn keep_capturing(&mut self) -> Infallible {
         let ScheduleCapture { context, schedule, .. } = self.capture;
-        let mut pod = (schedule.spec.template.spec.run_as == RunAs::Job)
-            .then(|| DeployedCapture::new(self.capture, self.workloads));
+        let mut pod = DeployedCapture::new(self.capture, self.workloads);
+        let mut wants_pod = had_deployment(schedule);
         if was_captured_by_operator(schedule) {
             self.start_own();
         }
         loop {
-            let (recording, deployed) = match &mut pod {
-                None => (self.take_over().await, None),
-                Some(pod) => match pod.observe().await {
+            wants_pod = self.wants_pod(wants_pod).await;
+            let (recording, deployed) = match wants_pod {
+                false => (self.take_over().await, None),
+                true => match pod.observe().await {
                     Ok((summary, recording)) => {
                         if pod.is_overdue() {
                             self.start_own();
@@ -168,6 +185,26 @@ impl CaptureKeeper<'_> {
             };
             self.publish_state(recording, deployed);
             sleep((context.captures.refresh_interval() / 15).min(STATE_POLL_MAX)).await;
+        }
+    }
+
+    /// By default, the operator records first. It then keeps recording if the pod never does, and
+    /// the two do not both take a first base.
+    async fn wants_pod(&self, wanted_before: bool) -> bool {
+        let ScheduleCapture { context, schedule, summary, .. } = self.capture;
+        if let Some(place) = find_requested_place(schedule) {
+            return place == RunAs::Job;
+        }
+        let spec = &schedule.spec.template.spec;
+        let image = spec.job.as_ref().and_then(|job| job.image.as_ref());
+        let has_image = image.or(context.settings.image.as_ref()).is_some();
+        if !has_image || !(wanted_before || is_recording(summary.borrow().as_ref())) {
+            return false;
+        }
+        match secrets::get_cached_store(context, &self.capture.namespace(), &spec.store_name).await
+        {
+            Ok(store) => store.spec.credentials.is_some() && !store.is_managed(),
+            Err(failure) => wanted_before && failure.reason == ConditionReason::Kubernetes,
         }
     }
 
@@ -240,6 +277,9 @@ impl CaptureKeeper<'_> {
             place: BackupLabels::of_spec(namespace.clone(), &schedule.spec.template.spec),
             recorded: summary.as_ref().and_then(|summary| summary.recorded),
             recording,
+            is_drained: summary
+                .as_ref()
+                .is_some_and(|it| it.has_started && it.has_stored && it.spool_bytes == 0),
             deployed,
         };
         if context.captures.record_capture(schedule.uid().unwrap_or_default(), &status) {

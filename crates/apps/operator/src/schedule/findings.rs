@@ -31,7 +31,11 @@ use kube::{
     Resource, ResourceExt,
     runtime::reflector::{ObjectRef, Store},
 };
-use repository::{BackupId, history::DatedRevision, listing::Listing};
+use repository::{
+    BackupId,
+    history::{DatedRevision, HistoryCatalog},
+    listing::Listing,
+};
 use status::{
     ClusterStatus, Evidence, Expectations, ExpectedHistory, FactsReader, FindingKind, LiveCapture,
     judge,
@@ -40,6 +44,7 @@ use std::{
     collections::HashMap,
     hash::{DefaultHasher, Hash, Hasher},
     sync::{Mutex, PoisonError},
+    time::Duration,
 };
 
 /// How long a listing is used if no object shows a change. Each check of the store triggers the
@@ -139,7 +144,8 @@ impl ScheduleActions<'_> {
     ) -> bool {
         let Self { context, schedule, .. } = *self;
         let cluster = &schedule.spec.template.spec.cluster.name;
-        let is_shared = |listing: &Listing| SharedName::find(listing, schedule, status).is_some();
+        let is_shared =
+            |listing: &Listing| listing.find_shared_name(find_adopted(schedule)).is_some();
         find_true(&status.conditions, NAME_SHARED).is_some()
             || context.listings.is_listed_and(store, cluster, is_shared)
     }
@@ -160,7 +166,11 @@ impl ScheduleActions<'_> {
         if !must_list && !has_stored && !is_new(schedule, status) {
             return None;
         }
-        let (mut last, expected) = (inspections.take(schedule), expect(schedule, status));
+        let (mut last, mut expected) = (inspections.take(schedule), expect(schedule, status));
+        if self.is_asleep {
+            expect_no_writes(&mut expected, capture, now);
+            last.evidence.running = None;
+        }
         let uses_own_identity = store.is_some_and(|it| has_own_identity(schedule, it));
         let changes = self.digest_changes(status, store);
         let is_settled = last.is_protected || schedule.spec.suspend;
@@ -256,7 +266,7 @@ impl ScheduleActions<'_> {
         let mut digest = DefaultHasher::new();
         (self.schedule.meta().generation, &status.last_success_backup).hash(&mut digest);
         let is_shared = find_true(&status.conditions, NAME_SHARED).is_some();
-        (find_adopted(self.schedule), is_shared).hash(&mut digest);
+        (find_adopted(self.schedule), is_shared, self.is_asleep).hash(&mut digest);
         // An etcd that restarts empty gets a new timeline and base, but no EtcdBackup.
         status
             .history
@@ -285,9 +295,8 @@ impl ScheduleActions<'_> {
 
     /// The public keys of the store's identities. Without any, the key may be kept elsewhere.
     async fn read_keys(&self, store: &BackupStore) -> Option<Vec<String>> {
-        let from = store.spec.encryption.as_ref()?.identities.as_ref()?;
-        let namespace = store.namespace().unwrap_or_default();
-        let identities = secrets::read_identities(self.context, &namespace, from).await.ok()?;
+        store.spec.encryption.as_ref()?.identities.as_ref()?;
+        let identities = secrets::read_store_identities(self.context, store).await.ok()?;
         Some(identities.recipients().keys())
     }
 
@@ -313,7 +322,7 @@ impl ScheduleActions<'_> {
             repository.confirm(&facts.listing, backup, by, now).await.map_err(failed)?;
             facts = reader.read(&repository, &cluster, now).await.map_err(failed)?;
         }
-        self.report_shared_name(&facts.listing, status, now).await;
+        self.report_shared_name((&facts.listing, &facts.catalog), status, now).await;
         // An EtcdRestore can use no other keys than the store's.
         let expected = Expectations { only_keys: self.read_keys(&store).await, ..expected.clone() };
         let mut evidence = Evidence::new(&facts, &expected, now);
@@ -323,12 +332,12 @@ impl ScheduleActions<'_> {
 
     pub(super) async fn report_shared_name(
         &self,
-        listing: &Listing,
+        stored: (&Listing, &HistoryCatalog),
         status: &mut EtcdBackupScheduleStatus,
         now: Timestamp,
     ) {
         let Self { context, schedule, .. } = *self;
-        let shared = SharedName::find(listing, schedule, status);
+        let shared = SharedName::find(stored, schedule, status);
         let conditions = &mut status.conditions;
         let Some(shared) = shared else {
             return conditions.retain(|condition| condition.type_ != NAME_SHARED);
@@ -393,6 +402,15 @@ fn expect(schedule: &EtcdBackupSchedule, status: &EtcdBackupScheduleStatus) -> E
         )),
         ..Expectations::default()
     }
+}
+
+/// Lifts the age limits of a hibernating cluster. That of history ends two to three hours from now,
+/// because `lifeboat status` keeps applying it if the operator is gone.
+fn expect_no_writes(expected: &mut Expectations, capture: LiveCapture, now: Timestamp) {
+    let asleep = capture.latest.map_or(SignedDuration::ZERO, |it| now.duration_since(it.time));
+    let hours = asleep.as_hours().unsigned_abs() + 3;
+    expected.history = ExpectedHistory::Enabled(Duration::from_hours(hours));
+    expected.stale_after = Some(Duration::from_hours(100 * 365 * 24));
 }
 
 fn describe_capture(status: &EtcdBackupScheduleStatus) -> LiveCapture {

@@ -8,7 +8,9 @@ use super::{
     RETAINED, REVISION_FALLEN,
     capture::choose_capture_options,
     findings::explain,
-    finish_time, is_active, phase_of,
+    finish_time,
+    hibernation::{HIBERNATING, is_asleep},
+    is_active, phase_of,
     recording::{MESSAGE_BYTES_MAX, RECORDING, STARTING, SUSPENDED},
     shared_name::{CONCURRENT, NAME_SHARED},
     start_delay,
@@ -16,7 +18,7 @@ use super::{
 use crate::{
     api::{
         BackupPhase, BackupStore, EtcdBackup, EtcdBackupSchedule, EtcdBackupScheduleStatus,
-        ProtectionCheck,
+        ProtectionCheck, RunAs,
     },
     backup::stored::STORED,
     conditions::{self, find_false, find_true, whole_seconds},
@@ -83,16 +85,21 @@ pub(super) struct ScheduleVerdict {
 type Obstacle<'a> = (&'a str, String);
 
 pub(super) fn judge_schedule(facts: &ScheduleFacts<'_>) -> ScheduleVerdict {
+    let is_asleep = is_asleep(facts.status);
     let obstacle = facts
         .find_spec_obstacle()
         .or_else(|| facts.find_uncreated_backup())
-        .or_else(|| facts.find_failed_backup())
-        .or_else(|| facts.find_blocked_backup())
+        // A backup that was running when etcd stopped says nothing about a hibernating cluster.
+        .or_else(|| facts.find_failed_backup().filter(|_| !is_asleep))
+        .or_else(|| facts.find_blocked_backup().filter(|_| !is_asleep))
         .or_else(|| facts.find_store_obstacle())
         .or_else(|| facts.not_connected.map(|failure| (failure.reason.as_str(), failure.text())))
         .or_else(|| facts.find_unrestorable_backup());
     let is_ready = obstacle.is_none();
-    let (reason, message) = obstacle.unwrap_or_else(|| ("Scheduled", facts.describe_runs()));
+    let (reason, message) = obstacle.unwrap_or_else(|| match is_asleep {
+        true => (HIBERNATING, "backups resume when the StatefulSet is scaled up".to_owned()),
+        false => ("Scheduled", facts.describe_runs()),
+    });
     let explanations = facts.protection.into_iter().flat_map(|verdict| {
         let findings = verdict.attention.iter();
         findings.map(move |finding| explain(facts.schedule, facts.status, verdict, finding))
@@ -161,7 +168,10 @@ impl ScheduleFacts<'_> {
         let failure = start_delay(self.schedule)
             .err()
             .or_else(|| self.store.err().cloned())
-            .or_else(|| choose_capture_options(self.schedule).err());
+            .or_else(|| choose_capture_options(self.schedule).err())
+            .or_else(|| {
+                self.store.ok().filter(|_| needs_pods(self.schedule))?.check_usable_in_pods().err()
+            });
         match failure {
             Some(failure) => Some((failure.reason.as_str(), failure.text())),
             None => self.schedule.spec.suspend.then(|| (SUSPENDED, "spec.suspend is set".into())),
@@ -281,7 +291,7 @@ impl ScheduleFacts<'_> {
         let is_true = |type_| find_true(&status.conditions, type_).is_some();
         let recording = conditions::get(&status.conditions, RECORDING);
         let is_unrecorded = recording.is_some_and(|found| match found.reason.as_str() {
-            SUSPENDED => false,
+            SUSPENDED | HIBERNATING => false,
             STARTING => self.is_older(&found.last_transition_time, CAPTURE_GRACE),
             _ => !is_true(RECORDING),
         });
@@ -340,6 +350,15 @@ fn name_finding(finding: &Finding) -> String {
         FindingKind::HistoryBehind => NOT_RECORDING.to_owned(),
         kind => format!("{kind:?}"),
     }
+}
+
+/// Whether the spec asks for pods that use the store.
+fn needs_pods(schedule: &EtcdBackupSchedule) -> bool {
+    let spec = &schedule.spec;
+    spec.template.spec.runs_in_job()
+        || spec.history.as_ref().is_some_and(|history| history.run_as == Some(RunAs::Job))
+        || spec.drill.is_some()
+        || spec.verify.is_some()
 }
 
 /// A Job with its own cloud identity may use a store that the operator cannot.

@@ -1,6 +1,9 @@
 //! What the status of a schedule says of its history.
 
-use super::capture::choose_capture_options;
+use super::{
+    capture::choose_capture_options,
+    hibernation::{HIBERNATING, is_asleep},
+};
 use crate::{
     api::{EtcdBackupSchedule, EtcdBackupScheduleStatus, ScheduleHistoryStatus},
     captures::Verdict,
@@ -15,9 +18,8 @@ use kube::{Resource, ResourceExt};
 /// The condition that says whether history can restore the newest changes.
 pub(super) const RECORDING: &str = "Recording";
 
-/// The condition that says whether a Deployment captures, with `runAs: Job`. False: the operator
-/// does.
-const DEPLOYED: &str = "CaptureDeployed";
+/// The condition that says whether a Deployment captures. False: the operator does.
+pub(super) const DEPLOYED: &str = "CaptureDeployed";
 
 pub(super) const SUSPENDED: &str = "Suspended";
 pub(super) const HANDING_OVER: &str = "HandingOver";
@@ -50,7 +52,13 @@ pub(super) async fn report_history(
             let capture = context.captures.find_status(&uid);
             let capture = capture.filter(|capture| capture.generation == generation)?;
             status.history = capture.recorded.map(describe_history).or(status.history.take());
-            (capture.recording, capture.deployed)
+            match is_asleep(status) {
+                true => {
+                    let text = "etcd is stopped, and history resumes with it".to_owned();
+                    ((ConditionStatus::Unknown, HIBERNATING, text), capture.deployed)
+                }
+                false => (capture.recording, capture.deployed),
+            }
         }
         Ok(None) => ((ConditionStatus::False, SUSPENDED, "spec.suspend is set".to_owned()), None),
         Err(failure) => ((ConditionStatus::False, failure.reason.as_str(), failure.text()), None),
@@ -66,7 +74,7 @@ pub(super) async fn report_history(
                 (ConditionStatus::True, RECORDING) => {
                     context.publish_normal(schedule, RECORDING, &text).await;
                 }
-                (_, RECORDING) if reason != STARTING => {
+                (_, RECORDING) if reason != STARTING && reason != HIBERNATING => {
                     context.publish_warning(schedule, "NotRecording", &text).await;
                 }
                 (ConditionStatus::False, _) if reason != HANDING_OVER => {

@@ -1,11 +1,10 @@
 //! Retention: which backups of a cluster stay in the store.
 
-use super::{is_made_by, is_name_shared};
+use super::{is_made_by, is_name_shared, owners::list_owners};
 use crate::{
     api::{EtcdBackup, EtcdBackupSchedule, EtcdBackupScheduleSpec, EtcdBackupSpec, RetentionSpec},
     backup::earliest_unlock,
     context::OperatorContext,
-    decode,
     failure::{ConditionReason, Failure},
     metrics,
     store::known,
@@ -15,11 +14,14 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::{Api, Resource, ResourceExt, api::ListParams};
 use repository::{
     ClusterName, Repository,
-    prune::{PruneOptions, PrunePlan, UnattendedPruner},
-    retention::{Policy, Within},
+    prune::{Owners, PruneOptions, PrunePlan, UnattendedPruner},
+    retention::{Policy, RetentionReason, Within},
 };
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 /// The retention of a schedule with the time zone in which it counts days and hours.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,6 +29,9 @@ use std::collections::{BTreeMap, BTreeSet};
 pub struct RetentionRules {
     retention: RetentionSpec,
     time_zone: String,
+    /// The request of an earlier operator's Job has none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) owners: Option<Owners>,
 }
 
 impl RetentionRules {
@@ -35,34 +40,31 @@ impl RetentionRules {
         context: &OperatorContext,
         backup: &EtcdBackup,
     ) -> Result<Option<Self>, Failure> {
-        let schedules: Api<EtcdBackupSchedule> = context.api_beside(backup);
-        let all = ListParams::default();
-        // Hundreds of schedules may be due at once, so their backups do not list all of them.
-        let wanted = match owning_schedule(backup) {
-            Some(schedule) => all.fields(&format!("metadata.name={}", schedule.name)),
-            None => all.match_any(),
-        };
-        Ok(Self::choose_for(backup, &decode::list_valid(&schedules, &wanted).await?))
+        let namespace = backup.namespace().unwrap_or_default();
+        let key = format!("{namespace}/{}/", backup.spec_in_force().store_name);
+        let schedules = context.cache(&namespace).schedules.find_listed(&key).await?;
+        let Some((schedule, rules)) = Self::choose_for(backup, &schedules) else { return Ok(None) };
+        Ok(Some(Self { owners: Some(list_owners(context, schedule).await?), ..rules }))
     }
 
     /// Chooses the rules of the schedule that created the backup. For a manual backup it chooses a schedule of the same
     /// cluster and store, which would delete the same backups later anyway.
-    pub(super) fn choose_for(
+    pub(super) fn choose_for<'s>(
         backup: &EtcdBackup,
-        schedules: &[EtcdBackupSchedule],
-    ) -> Option<Self> {
+        schedules: &'s [Arc<EtcdBackupSchedule>],
+    ) -> Option<(&'s EtcdBackupSchedule, Self)> {
         let place = |spec: &EtcdBackupSpec| (spec.cluster.name.clone(), spec.store_name.clone());
         let wanted = place(backup.spec_in_force());
         let is_by_hand = owning_schedule(backup).is_none();
         let is_unshared =
             |it: &&EtcdBackupSchedule| !it.status.as_ref().is_some_and(is_name_shared);
-        schedules.iter().filter(is_unshared).find_map(|schedule| {
+        schedules.iter().map(Arc::as_ref).filter(is_unshared).find_map(|schedule| {
             let EtcdBackupScheduleSpec { template, retention, time_zone, suspend, .. } =
                 &schedule.spec;
             let is_meant = is_made_by(backup, schedule) || is_by_hand && !suspend;
             let retention =
                 retention.clone().filter(|_| is_meant && place(&template.spec) == wanted)?;
-            Some(Self { retention, time_zone: time_zone.clone() })
+            Some((schedule, Self { retention, time_zone: time_zone.clone(), owners: None }))
         })
     }
 
@@ -89,7 +91,7 @@ pub(crate) async fn is_schedule_deleted(
 }
 
 /// The owner reference to the schedule that created a backup.
-fn owning_schedule(backup: &EtcdBackup) -> Option<&OwnerReference> {
+pub(super) fn owning_schedule(backup: &EtcdBackup) -> Option<&OwnerReference> {
     let kind = EtcdBackupSchedule::kind(&());
     backup.owner_references().iter().find(|owner| owner.kind == kind)
 }
@@ -126,6 +128,8 @@ pub(super) struct PruneSummary {
     pub(super) removed: Vec<String>,
     /// How many backups of the cluster are left.
     pub(super) left: usize,
+    /// How many of them belong to manual EtcdBackups, or to schedules that no longer exist.
+    pub(super) unmanaged: usize,
     /// The names of these backups, and of those that cannot be read.
     pub(super) present: BTreeSet<String>,
     /// What an object lock has kept from being deleted.
@@ -168,7 +172,8 @@ pub(super) async fn plan_prune(
         return Ok(None);
     }
     let adopted = super::shared_name::find_adopted(schedule);
-    let options = PruneOptions { adopted, ..PruneOptions::default() };
+    let owners = Some(list_owners(context, schedule).await?);
+    let options = PruneOptions { adopted, owners, ..PruneOptions::default() };
     let plan = PrunePlan::new(&repository, &cluster, &policy, now, options).await;
     let plan = plan.map_err(|error| Failure::caused_by(&error))?;
     Ok(Some(PlannedPrune { plan, repository, policy }))
@@ -183,6 +188,8 @@ pub(super) async fn prune_store(
     let failed = |error| Failure::caused_by(&error);
     let mut backups: Vec<_> = plan.backups.iter().map(|backup| backup.decision.id).collect();
     let mut present: BTreeSet<_> = plan.unreadable.iter().map(|(id, _)| id.to_string()).collect();
+    let reasons = plan.backups.iter().flat_map(|backup| &backup.decision.reasons);
+    let unmanaged = reasons.filter(|it| matches!(it, RetentionReason::OtherOwner { .. })).count();
     let report = PRUNER.execute(plan, &repository).await.map_err(failed)?;
     backups.retain(|id| !report.removed.contains(id));
     present.extend(backups.iter().map(ToString::to_string));
@@ -201,7 +208,7 @@ pub(super) async fn prune_store(
     let keeps_all =
         !policy.has_rule() && policy.max_total_size.is_none() && policy.keep_history.is_none();
     let ambiguity = policy.keep_within.and_then(Within::ambiguity);
-    Ok(PruneSummary { removed, left, present, kept, keeps_all, ambiguity })
+    Ok(PruneSummary { removed, left, unmanaged, present, kept, keeps_all, ambiguity })
 }
 
 /// Opens the repository of a schedule's cluster.

@@ -1,6 +1,8 @@
 //! Renders the status of schedules as metrics.
 
-use super::{has_retention_failed, has_revision_fallen, is_name_shared, ready::READY};
+use super::{
+    has_retention_failed, has_revision_fallen, hibernation::is_asleep, is_name_shared, ready::READY,
+};
 use crate::{
     api::{EtcdBackupSchedule, EtcdBackupScheduleStatus},
     conditions::{self, ConditionStatus},
@@ -51,6 +53,9 @@ pub(crate) fn add_series(each: &mut Series<'_, ObjectLabels, ShownSchedule>) {
         Some(it.protection.as_ref()?.protected)
     });
     each.gauge("schedule_ready", "1 if restorable backups are being stored", |it| it.is_ready);
+    each.gauge("schedule_hibernating", "1 if etcd is scaled to 0 with everything stored", |it| {
+        Some(is_asleep(&it.status))
+    });
     each.gauge("schedule_revision_fallen", "1 while the revision is below an earlier one", |it| {
         let has_fallen = has_revision_fallen(&it.status);
         (has_fallen || it.status.last_success_time.is_some()).then_some(has_fallen)

@@ -112,16 +112,16 @@ pub(super) struct SharedName {
 
 impl SharedName {
     pub(super) fn find(
-        listing: &Listing,
+        (listing, catalog): (&Listing, &HistoryCatalog),
         schedule: &EtcdBackupSchedule,
         status: &EtcdBackupScheduleStatus,
     ) -> Option<Self> {
         let shared = listing.find_shared_name(find_adopted(schedule))?;
         let own = find_own_backup(status);
         let is_concurrent = own.is_none_or(|own| shared.may_be_other(own));
-        let catalog = HistoryCatalog::default();
-        let losses = &listing.lineage.losses;
-        let lines = catalog.find_several_lines(listing, (&[], losses), None, Timestamp::now());
+        let (stretches, losses) = catalog.judge(listing);
+        let lines =
+            catalog.find_several_lines(listing, (&stretches, &losses), None, Timestamp::now());
         let lines = lines.map(|lines| lines.summarize());
         let confirm = advise_confirmation(schedule, status, None);
         Some(Self { latest: shared.latest, other: shared.other, is_concurrent, confirm, lines })

@@ -313,19 +313,20 @@ fn what_goes_from_a_full_store_is_what_the_schedule_of_that_cluster_would_delete
         keeping("suspended", 2, json!({ "suspend": true })),
         keeping("all", 3, json!({ "retention": null })),
         keeping("right", 4, json!({})),
-    ];
+    ]
+    .map(Arc::new);
     let kept = |backup: &EtcdBackup| {
-        let rules = RetentionRules::choose_for(backup, &schedules);
+        let rules = RetentionRules::choose_for(backup, &schedules).map(|(_, rules)| rules);
         RetentionRules::cleanup_policies(rules.as_ref(), "s")
             .get("s")
             .map(|policy| policy.keep_last)
     };
     let mut backup = child("b", BackupPhase::Pending, None);
     assert_eq!(kept(&backup), Some(4), "made by hand");
-    let mut shared = schedules[3].clone();
+    let mut shared = EtcdBackupSchedule::clone(&schedules[3]);
     let found = &mut shared.status.get_or_insert_default().conditions;
     conditions::set(found, shared_name::NAME_SHARED, true, "Earlier", "", None, at("09:40:00"));
-    assert_eq!(RetentionRules::choose_for(&backup, &[shared]), None);
+    assert!(RetentionRules::choose_for(&backup, &[Arc::new(shared)]).is_none());
     for (uid, keep) in [("elsewhere", None), ("suspended", Some(2)), ("all", None)] {
         let schedule = schedules.iter().find(|found| found.uid().as_deref() == Some(uid)).unwrap();
         backup.metadata.owner_references =

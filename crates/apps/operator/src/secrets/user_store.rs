@@ -8,7 +8,7 @@ use super::{
     parse_identities,
 };
 use crate::{
-    api::{BackupStore, BackupStoreSpec},
+    api::{BackupStore, BackupStoreSpec, ClusterBackupStore},
     failure::{ConditionReason, Failure},
     files::SecretFiles,
     limits::{ObjectLimits, not_allowed},
@@ -46,7 +46,7 @@ impl UserStore {
         client: &Client,
         while_waiting: WhileWaiting,
     ) -> Result<RepositoryAccess, Failure> {
-        let found = self.read_store(client).await?;
+        let (found, namespace) = self.read_store(client).await?;
         let tag_keys = super::make_tag_keys(&found, &Identities::none());
         let mut spec = found.spec;
         if self.endpoint.is_some() {
@@ -73,7 +73,7 @@ impl UserStore {
         if let Some(endpoint) = &self.endpoint {
             builder.set_option("endpoint", endpoint.clone());
         }
-        let read = |name| self.read_secret(client, name);
+        let read = |name| read_secret(client, &namespace, name);
         let store = open_with_secrets(builder, &FILES, &spec, read).await?;
         let bandwidth = spec.bandwidth_limit.as_deref().map(parse_bandwidth).transpose()?;
         // Without recipients, a command that writes reads the private keys.
@@ -83,17 +83,19 @@ impl UserStore {
 
     /// Reads its private keys, if it names any.
     pub async fn read_identities(&self, client: &Client) -> Result<Identities, Failure> {
-        let spec = self.read_store(client).await?.spec;
-        let Some(from) = spec.encryption.and_then(|encryption| encryption.identities) else {
+        let (found, namespace) = self.read_store(client).await?;
+        let Some(from) = found.spec.encryption.and_then(|encryption| encryption.identities) else {
             return Ok(Identities::none());
         };
-        parse_identities(&self.read_secret(client, &from.secret_name).await?, &from)
+        parse_identities(&read_secret(client, &namespace, &from.secret_name).await?, &from)
     }
 
-    async fn read_store(&self, client: &Client) -> Result<BackupStore, Failure> {
+    /// Returns the store, and the namespace of its Secrets.
+    async fn read_store(&self, client: &Client) -> Result<(BackupStore, String), Failure> {
         let stores: Api<BackupStore> = Api::namespaced(client.clone(), &self.namespace);
         match stores.get(&self.name).await {
-            Ok(store) => Ok(store),
+            Ok(store) if store.is_managed() => self.read_parent(client, store).await,
+            Ok(store) => Ok((store, self.namespace.clone())),
             // A cluster without the CRDs responds with the same code.
             Err(kube::Error::Api(status)) if status.code == 404 => Err(Failure::settings(
                 "it does not exist",
@@ -103,18 +105,39 @@ impl UserStore {
         }
     }
 
-    async fn read_secret(&self, client: &Client, name: &str) -> Result<SecretContent, Failure> {
-        // The name becomes part of a path, and the user may have access to other namespaces.
-        if !is_plain_name(name) {
-            return Err(not_allowed(
-                format!("{name:?} is not a Secret's name"),
-                "correct the spec",
-            ));
-        }
-        let secrets: Api<Secret> = Api::namespaced(client.clone(), &self.namespace);
-        let secret = secrets.get_opt(name).await.map_err(explain_to_user)?;
-        SecretContent::from_response(secret, &self.namespace, name)
+    /// A tenant can edit the BackupStore, so only its ClusterBackupStore may name the operator's
+    /// Secrets.
+    async fn read_parent(
+        &self,
+        client: &Client,
+        store: BackupStore,
+    ) -> Result<(BackupStore, String), Failure> {
+        let parents: Api<ClusterBackupStore> = Api::all(client.clone());
+        let parent = parents.get(&self.name).await.map_err(explain_to_user)?;
+        let spec = parent.build_child(&self.namespace).spec;
+        let namespace =
+            parent.status.and_then(|status| status.operator_namespace).ok_or_else(|| {
+                Failure::settings(
+                    "no operator has seen its ClusterBackupStore",
+                    "check the operator's log",
+                )
+            })?;
+        Ok((BackupStore { spec, ..store }, namespace))
     }
+}
+
+async fn read_secret(
+    client: &Client,
+    namespace: &str,
+    name: &str,
+) -> Result<SecretContent, Failure> {
+    // The name becomes part of a path, and the user may have access to other namespaces.
+    if !is_plain_name(name) {
+        return Err(not_allowed(format!("{name:?} is not a Secret's name"), "correct the spec"));
+    }
+    let secrets: Api<Secret> = Api::namespaced(client.clone(), namespace);
+    let secret = secrets.get_opt(name).await.map_err(explain_to_user)?;
+    SecretContent::from_response(secret.as_ref(), namespace, name)
 }
 
 /// Replaces the remedies that are about the operator's ServiceAccount.

@@ -32,8 +32,8 @@ pub(crate) async fn provide_writer_key(
     let hash = hash(&format!("{uid} {cluster} {recipients} {is_required}"));
     let name = format!("lifeboat-writer-key-{hash:016x}");
     let secrets: Api<Secret> = context.api_beside(store);
-    let found = match secrets.get_opt(&name).await? {
-        Some(found) => found,
+    let found = match context.find_secret(&store.namespace().unwrap_or_default(), &name).await? {
+        Some(found) => Secret::clone(&found),
         None => {
             let owner_references = store.owner_ref(&()).map(|owner| vec![owner]);
             let secret = Secret {
@@ -54,7 +54,7 @@ pub(crate) async fn provide_writer_key(
             }
         }
     };
-    let content = SecretContent::from_response(Some(found), "", &name)?;
+    let content = SecretContent::from_response(Some(&found), "", &name)?;
     if content.bytes(&[WRITER_KEY]) != Some(text.as_bytes()) {
         let message = format!("Secret {name:?} does not have the writer key of this BackupStore");
         return Err(Failure::settings(message, "delete it, so that the operator creates it again"));

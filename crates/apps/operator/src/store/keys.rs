@@ -27,14 +27,10 @@ pub(super) enum DecryptionKeys {
 
 impl DecryptionKeys {
     /// Compares the recipients of a store with its private keys.
-    pub(super) async fn check_store_keys(
-        context: &OperatorContext,
-        namespace: &str,
-        store: &BackupStore,
-    ) -> Self {
+    pub(super) async fn check_store_keys(context: &OperatorContext, store: &BackupStore) -> Self {
         let Some(encryption) = &store.spec.encryption else { return Self::NotNeeded };
         let Some(from) = &encryption.identities else { return Self::Elsewhere };
-        match secrets::read_identities(context, namespace, from).await {
+        match secrets::read_store_identities(context, store).await {
             Ok(identities) if encryption.recipients.is_empty() && !identities.is_empty() => {
                 Self::Fit
             }
@@ -95,10 +91,10 @@ impl DecryptionKeys {
     }
 }
 
-/// Requests a check of the store if its private keys have changed. Secrets are not watched.
+/// Requests a check of the store if its private keys have changed.
 pub(crate) async fn recheck_if_keys_changed(context: &OperatorContext, store: &BackupStore) {
     let namespace = store.namespace().unwrap_or_default();
-    let keys = DecryptionKeys::check_store_keys(context, &namespace, store).await;
+    let keys = DecryptionKeys::check_store_keys(context, store).await;
     let shown = store.status.as_ref().and_then(|it| conditions::get(&it.conditions, DECRYPTABLE));
     if keys.describe_condition().map(|(_, reason, _)| reason) != shown.map(|it| it.reason.as_str())
     {

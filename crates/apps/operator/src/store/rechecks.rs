@@ -67,7 +67,7 @@ impl StoreRechecks {
 pub(crate) fn recheck_stores_with_url_of(context: &OperatorContext, namespace: &str, store: &str) {
     let cache = context.cache(namespace);
     let Some(store) = cache.find_store(namespace, store) else { return };
-    let stores = cache.stores.get().into_iter().flat_map(|stores| stores.state());
+    let stores = cache.stores.find(&store.spec.url).into_iter();
     for other in stores.filter(|other| other.spec.url == store.spec.url) {
         let namespace = other.namespace().unwrap_or_default();
         context.store_rechecks.request_check(&namespace, &other.name_any());

@@ -8,7 +8,7 @@ use crate::{
     },
     backup::{SYNCED_LABEL, delete_object, live, stored},
     conditions,
-    context::write_status,
+    context::{OperatorContext, write_status},
     decode,
     error::OperatorError,
     failure::Failure,
@@ -23,7 +23,7 @@ use repository::{
     Manifest,
     listing::{Listing, State},
 };
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The endpoint of a cluster whose addresses are unknown. The domain `invalid` is reserved for such cases.
 const NOWHERE: &str = "http://unknown.invalid:2379";
@@ -71,7 +71,7 @@ impl SyncChanges<'_> {
 
 /// Creates and deletes objects if the store has `sync`, or deletes them all if it does not any more.
 pub(super) async fn sync_backups(
-    client: &Client,
+    context: &OperatorContext,
     store: &BackupStore,
     backups: &BackupsInStore<'_>,
 ) -> Result<(), Failure> {
@@ -80,7 +80,10 @@ pub(super) async fn sync_backups(
         // The objects were deleted when this spec was first seen.
         return Ok(());
     }
-    apply_changes(client, store, backups, store.spec.sync.then_some(KEPT_UP)).await.map(drop)
+    let labels = context.settings.pick_selected_labels(store);
+    apply_changes(&context.client, store, backups, store.spec.sync.then_some(KEPT_UP), &labels)
+        .await
+        .map(drop)
 }
 
 /// Creates objects for all backups beside a BackupStore, given as `NAMESPACE/NAME` or `NAME`, with the rights of
@@ -101,7 +104,7 @@ pub async fn show_once(
         )
         .into());
     }
-    let synced = apply_changes(&client, &store, backups, Some(ONCE)).await?;
+    let synced = apply_changes(&client, &store, backups, Some(ONCE), &BTreeMap::new()).await?;
     Ok((namespace.to_owned(), synced))
 }
 
@@ -111,6 +114,7 @@ async fn apply_changes(
     store: &BackupStore,
     backups: &BackupsInStore<'_>,
     as_: Option<&str>,
+    labels: &BTreeMap<String, String>,
 ) -> Result<SyncReport, Failure> {
     let namespace = store.namespace().unwrap_or_default();
     let api: Api<EtcdBackup> = Api::namespaced(client.clone(), &namespace);
@@ -121,14 +125,9 @@ async fn apply_changes(
         delete_object(&api, object).await?;
     }
     for manifest in changes.create {
-        create_object(
-            client,
-            &api,
-            build_object(store, manifest, as_.unwrap_or(KEPT_UP)),
-            backups.url,
-            manifest,
-        )
-        .await?;
+        let mut object = build_object(store, manifest, as_.unwrap_or(KEPT_UP));
+        object.labels_mut().extend(labels.clone());
+        create_object(client, &api, object, backups.url, manifest).await?;
     }
     Ok(synced)
 }

@@ -286,6 +286,7 @@ impl Delivery<'_, '_> {
             scheduled_for: self.way.job.options.scheduled_for,
             history_base: self.way.job.options.history_base,
             tool: self.way.job.options.tool.clone(),
+            owner: self.way.job.options.owner.clone(),
             host: Some(this_host()),
             previous: None,
             conflicts_with: None,

@@ -301,7 +301,8 @@ impl<'j> TargetRun<'_, 'j> {
         let (cluster, now) = (&self.job.cluster, self.job.options.clock.now());
         let repository = self.target.open_repository().await?;
         let recipients = vec![self.target.encoding.recipients.keys()];
-        let options = PruneOptions { recipients, ..PruneOptions::default() };
+        let owners = self.job.options.make_room_owners.clone();
+        let options = PruneOptions { recipients, owners, ..PruneOptions::default() };
         let plan = PrunePlan::new(&repository, cluster, policy, now, options).await?;
         plan.execute(&repository).await
     }

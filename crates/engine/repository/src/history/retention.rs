@@ -246,7 +246,12 @@ fn find_oldest_kept(
     decisions: &[RetentionDecision],
 ) -> Option<Revision> {
     let is_rule = |reason: &RetentionReason| {
-        !matches!(reason, RetentionReason::Pinned { .. } | RetentionReason::PinnedFiles)
+        !matches!(
+            reason,
+            RetentionReason::Pinned { .. }
+                | RetentionReason::PinnedFiles
+                | RetentionReason::OtherOwner { .. }
+        )
     };
     let latest_of = |is_base| {
         let manifests = listing.backups.iter().map(|backup| &backup.manifest);

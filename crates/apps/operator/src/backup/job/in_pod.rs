@@ -126,6 +126,8 @@ impl BackupRequest {
                     self.retention.as_ref(),
                     &self.store_name,
                 ),
+                make_room_owners: self.retention.as_ref().and_then(|rules| rules.owners.clone()),
+                owner: self.owner.clone(),
                 terms: jobs::lease_terms(false),
                 tool: self.tool.clone(),
                 ..Options::default()

@@ -14,7 +14,7 @@ use crate::{
     failure::Failure,
     job::build_pod,
     mounts::PodMounts,
-    schedule::RetentionRules,
+    schedule::{RetentionRules, name_owner},
     secrets::{self, SecretContent},
     security::PodSecurity,
     store::KnownRepository,
@@ -70,6 +70,9 @@ pub struct BackupRequest {
     pub hash_mismatch: HashMismatch,
     /// Who makes the backup, for its manifest.
     pub tool: String,
+    /// The object that has requested it, for its manifest.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub owner: Option<String>,
 }
 
 /// The name of an attempt's Job.
@@ -111,6 +114,7 @@ pub(super) async fn build_request(
     }
     request.backup.retention = RetentionRules::for_backup(context, backup).await?;
     request.backup.tool = manifest_tool(backup);
+    request.backup.owner = Some(name_owner(backup));
     Ok(RequestWithSecrets { snapshots, ..request })
 }
 
@@ -137,6 +141,7 @@ impl RequestWithSecrets {
         etcd: Option<&ClusterAccess>,
         members: MemberChoice,
     ) -> Result<Self, Failure> {
+        found.check_usable_in_pods()?;
         let (namespace, store) = (found.namespace().unwrap_or_default(), &found.spec);
         let tls = etcd.and_then(|etcd| etcd.tls.as_ref());
         let auth_secret_name = etcd.and_then(|etcd| etcd.auth_secret_name.as_ref());
@@ -173,6 +178,7 @@ impl RequestWithSecrets {
             bandwidth_limit: store.bandwidth_limit.clone(),
             hash_mismatch: spec.hash_mismatch,
             tool: String::new(),
+            owner: None,
         };
         let secrets = [
             ("tls", tls.map(|tls| tls.secret_name.clone())),

@@ -49,7 +49,7 @@ async fn find_argo_cd(client: &Client, set: &StatefulSet) -> Option<Obstacle> {
     };
     let kind = resource("argoproj.io", "v1alpha1", "Application");
     let found = read_object(client, &kind, namespace, name).await;
-    if found.as_ref().is_some_and(|application| !heals_itself(application)) {
+    if found.as_ref().is_some_and(|application| !is_automated(application)) {
         return None;
     }
     if !is_tracked(set, found.as_ref()) {
@@ -97,9 +97,10 @@ pub(super) fn is_tracked(set: &StatefulSet, application: Option<&DynamicObject>)
         || managers.any(|manager| manager.starts_with("argocd"))
 }
 
-pub(super) fn heals_itself(application: &DynamicObject) -> bool {
+/// Without `selfHeal`, Argo CD still syncs a difference once for each commit, even an unrelated one.
+pub(super) fn is_automated(application: &DynamicObject) -> bool {
     let automated = &application.data["spec"]["syncPolicy"]["automated"];
-    automated["selfHeal"] == true
+    automated.is_object()
         && automated["enabled"] != false
         && application.annotations().get(ARGO_SKIP).is_none_or(|value| value != "true")
 }

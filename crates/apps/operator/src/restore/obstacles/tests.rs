@@ -1,5 +1,5 @@
 use super::{
-    controllers::{find_argo_application, heals_itself, is_tracked},
+    controllers::{find_argo_application, is_automated, is_tracked},
     scripts::find_stop_hook,
 };
 use crate::restore::samples;
@@ -27,19 +27,20 @@ fn argo_cd_is_recognised_by_each_tracking_method() {
 }
 
 #[test]
-fn only_an_application_with_active_self_heal_is_an_obstacle() {
+fn every_active_automated_application_is_an_obstacle() {
     for (automated, skips, expected) in [
         (json!({ "selfHeal": true }), "false", true),
         (json!({ "selfHeal": true }), "true", false),
         (json!({ "selfHeal": true, "enabled": false }), "false", false),
-        (json!({}), "false", false),
+        (json!({ "selfHeal": false }), "false", true),
+        (json!({}), "false", true),
         (json!(null), "false", false),
     ] {
         let application = json!({
             "metadata": { "annotations": { "argocd.argoproj.io/skip-reconcile": skips } },
             "spec": { "syncPolicy": { "automated": automated } },
         });
-        assert_eq!(heals_itself(&from_value(application).unwrap()), expected, "{automated}");
+        assert_eq!(is_automated(&from_value(application).unwrap()), expected, "{automated}");
     }
 }
 

@@ -108,6 +108,7 @@ impl<'a> DeployedCapture<'a> {
             match failure.reason {
                 ConditionReason::Forbidden
                 | ConditionReason::NoImage
+                | ConditionReason::NotAllowed
                 | ConditionReason::FileStore => return Err(failure.clone()),
                 // A pod outlasts an API server that is down, and an etcd without members.
                 ConditionReason::Kubernetes | ConditionReason::Cluster if deployment.is_some() => {}

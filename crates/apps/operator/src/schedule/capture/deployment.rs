@@ -4,7 +4,7 @@ use super::in_pod::CaptureRequest;
 use crate::{
     admission::explain_rejection,
     api::{BackupStore, EtcdBackupSchedule, HistorySpec},
-    backup::job::{JOB_LABEL, RequestWithSecrets, is_owned_by},
+    backup::job::{BackupRequest, JOB_LABEL, RequestWithSecrets, is_owned_by},
     cache::IndexedCache,
     cluster::MemberChoice,
     context::{OperatorContext, is_gone},
@@ -12,7 +12,7 @@ use crate::{
     failure::{ConditionReason, Failure},
     names::{hash, short_hash},
     pod_options,
-    schedule::{SCHEDULE_LABEL, short_name},
+    schedule::{SCHEDULE_LABEL, owners::name_schedule, short_name},
     secrets,
     watch_failures::classify_error,
 };
@@ -249,7 +249,10 @@ pub(super) async fn build_deployment(
     let request = CaptureRequest {
         schedule_uid: schedule.uid().unwrap_or_default(),
         history: history.clone(),
-        backup: backup.backup.clone(),
+        backup: BackupRequest {
+            owner: Some(name_schedule(&schedule.name_any())),
+            ..backup.backup.clone()
+        },
     };
     let request = serde_json::to_string(&request).map_err(broken)?;
     let args = ["capture-job", &format!("--listen=[::]:{STATUS_PORT}"), &request];
@@ -257,6 +260,10 @@ pub(super) async fn build_deployment(
     let mut pod = backup.pod_spec(context, spec, &args).map_err(no_image)?;
     let container = &mut pod["containers"][0];
     container["ports"] = json!([{ "name": "http", "containerPort": STATUS_PORT }]);
+    if container["resources"].is_null() {
+        // No limit: the memory of a base backup and of a large transaction is not known here.
+        container["resources"] = json!({ "requests": { "cpu": "10m", "memory": "32Mi" } });
+    }
     container["readinessProbe"] =
         json!({ "httpGet": { "path": "/readyz", "port": "http" }, "timeoutSeconds": 5 });
     // The first matching toleration applies, so those of the spec take precedence.

@@ -6,8 +6,9 @@ use crate::{
     cluster::{self, MemberChoice},
     context::OperatorContext,
     failure::{ConditionReason, Failure},
+    fleet::access::{find_limits, find_secret_namespace},
     help::in_objects,
-    schedule::retention,
+    schedule::{owners::name_schedule, retention},
     secrets::{self, SecretContent},
     store::{KnownRepository, known::FORGET_ANNOTATION},
 };
@@ -83,6 +84,7 @@ impl ScheduleCapture {
         // Two tenants may use the same names and URL for different things, and must never upload
         // each other's segments.
         job.backup_options.spool_dir.push(format!("store-{}", store.uid().unwrap_or_default()));
+        job.backup_options.owner = Some(name_schedule(&self.schedule.name_any()));
         job.backup_slots = Some(context.backups.permits.clone());
         Ok(job)
     }
@@ -95,18 +97,21 @@ impl ScheduleCapture {
         let store = secrets::get_cached_store(context, &namespace, &spec.store_name).await?;
         (store.uid(), store.meta().generation, store.annotations().get(FORGET_ANNOTATION))
             .hash(digest);
-        let names = [
-            store.spec.credentials.as_ref().map(|from| &from.secret_name),
-            store.spec.ca.as_ref().map(|from| &from.secret_name),
-            spec.cluster.tls.as_ref().map(|from| &from.secret_name),
-            spec.cluster.auth_secret_name.as_ref(),
+        // This fails once an administrator has closed the store.
+        find_limits(context, &store).await?;
+        let store_namespace = find_secret_namespace(context, &store).await?;
+        let secrets = [
+            (&store_namespace, store.spec.credentials.as_ref().map(|from| &from.secret_name)),
+            (&store_namespace, store.spec.ca.as_ref().map(|from| &from.secret_name)),
+            (&namespace, spec.cluster.tls.as_ref().map(|from| &from.secret_name)),
+            (&namespace, spec.cluster.auth_secret_name.as_ref()),
         ];
-        for name in names.into_iter().flatten() {
-            SecretContent::read(context, &namespace, name).await?.hash(digest);
+        for (namespace, name) in secrets.into_iter().filter_map(|(it, name)| Some((it, name?))) {
+            SecretContent::read(context, namespace, name).await?.hash(digest);
         }
         // A capture also runs without private keys.
         if let Some(from) = store.spec.encryption.as_ref().and_then(|it| it.identities.as_ref()) {
-            match SecretContent::read(context, &namespace, &from.secret_name).await {
+            match SecretContent::read(context, &store_namespace, &from.secret_name).await {
                 Err(failure) if failure.reason == ConditionReason::Kubernetes => {
                     return Err(failure);
                 }

@@ -11,14 +11,16 @@ use jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt;
 use status::{ClusterStatus, Continuity, Evidence, Expectations, RunningCluster};
 
-/// The time between two probes, for each hundred schedules. A probe reads the cluster's Secrets.
+/// The time between two probes, for each hundred schedules.
 const PROBE_EVERY: SignedDuration = SignedDuration::from_secs(30);
 const PROBE_EVERY_MAX: SignedDuration = SignedDuration::from_mins(5);
 
 impl ScheduleActions<'_> {
     /// A Job's pod can be on a network that the operator cannot reach.
     fn asks_etcd(&self) -> bool {
-        !self.schedule.spec.suspend && !self.schedule.spec.template.spec.runs_in_job()
+        !self.schedule.spec.suspend
+            && !self.is_asleep
+            && !self.schedule.spec.template.spec.runs_in_job()
     }
 
     async fn resolve(&self) -> Result<ResolvedCluster, RunningCluster> {
