@@ -4,77 +4,23 @@ import argparse
 import asyncio
 import contextlib
 import datetime
-import http.client
 import json
-import os
 import re
 import resource
-import ssl
-import subprocess
 import threading
 import time
 import urllib.request
-from collections.abc import Generator
 from pathlib import Path
 from typing import Any
 
-from bench import LIFEBOAT, TESTBED, say
+import schedules_fleet
+from bench import LIFEBOAT, say
 from history_rig import Rig, read_cpu_seconds, start_rig, take_url
+from kube_api import KubeApi, start_api
 from report import format_table
 
 HEADINGS = ["schedules", "all done, s", "peak RSS, MiB", "threads", "idle CPU, % of a core", "idle API requests a minute"]
-MANIFEST = Path(__file__).resolve().parents[2] / "deploy/operator/lifeboat-operator.yaml"
 OPENER = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-# The API server's own requests concern none of these.
-RESOURCES = "backupstores|etcdbackups|etcdbackupschedules|secrets|deployments|statefulsets|pods|jobs|events"
-
-
-class KubeApi:
-    """An administrator's connection to the API server of the testbed."""
-
-    def __init__(self, folder: Path) -> None:
-        self.folder = folder
-        ((address, token),) = re.findall(r'https://([^"]+).*token: ([\w-]+)', (folder / "kubeconfig").read_text(), re.DOTALL)
-        self.address, self.token = address, token
-        self.tls = ssl.create_default_context(cafile=folder / "apiserver.crt")
-        self.tls.verify_flags &= ~ssl.VERIFY_X509_STRICT
-
-    def request(self, method: str, path: str, body: object = None) -> str:
-        content = "application/merge-patch+json" if method == "PATCH" else "application/json"
-        headers = {"Authorization": f"Bearer {self.token}", "Content-Type": content}
-        with contextlib.closing(http.client.HTTPSConnection(self.address, context=self.tls, timeout=120)) as connection:
-            connection.request(method, path, None if body is None else json.dumps(body), headers)
-            response = connection.getresponse()
-            text = response.read().decode()
-        if response.status >= 300:
-            raise SystemExit(f"{method} {path}: {text}")
-        return text
-
-    def kubectl(self, *words: str) -> None:
-        command = [os.environ["LIFEBOAT_KUBECTL"], f"--kubeconfig={self.folder}/kubeconfig", *words]
-        subprocess.run(command, stdout=subprocess.DEVNULL, check=True)
-
-    def create(self, namespace: str, kind: str, metadata: dict[str, Any], spec: dict[str, Any]) -> None:
-        body = {"apiVersion": "lifeboat.dev/v1alpha1", "kind": kind, "metadata": metadata, "spec": spec}
-        self.request("POST", f"/apis/lifeboat.dev/v1alpha1/namespaces/{namespace}/{kind.lower()}s", body)
-
-    def list_items(self, group: str, namespace: str, plural: str) -> list[Any]:
-        return json.loads(self.request("GET", f"/apis/{group}/namespaces/{namespace}/{plural}"))["items"]
-
-    def count_requests(self) -> int:
-        pattern = rf'^apiserver_request_total{{.*,resource="(?:{RESOURCES})".*}} (\S+)$'
-        return int(sum(map(float, re.findall(pattern, self.request("GET", "/metrics"), re.MULTILINE))))
-
-
-@contextlib.contextmanager
-def start_api() -> Generator[KubeApi, None, None]:
-    with subprocess.Popen([TESTBED, "kube-api"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
-        if process.stdout is None or not (folder := process.stdout.readline().strip()):
-            raise SystemExit("the API server did not start")
-        api = KubeApi(Path(folder))
-        api.kubectl("apply", "--server-side", f"--filename={MANIFEST}")
-        api.kubectl("wait", "--for=condition=Established", "--timeout=120s", "crd", "--all")
-        yield api
 
 
 class Operator:
@@ -186,6 +132,7 @@ def measure_captures(rig: Rig, api: KubeApi, count: int, idle_seconds: int) -> l
 def main() -> None:
     parser = argparse.ArgumentParser(prog="./bench schedules")
     parser.add_argument("--schedules", type=int, default=1000, choices=range(1, 5001), metavar="NUMBER")
+    parser.add_argument("--clusters", type=int, nargs="*", default=[100, 1000], metavar="NUMBER", help="sizes of the fleet")
     parser.add_argument("--smoke", action="store_true", help="one small run")
     options = parser.parse_args()
     count, idle_seconds = (5, 2) if options.smoke else (options.schedules, 20)
@@ -193,7 +140,9 @@ def main() -> None:
     resource.setrlimit(resource.RLIMIT_NOFILE, (descriptors, descriptors))
     with start_api() as api, start_rig() as rig:
         rows = [measure(rig, api, count, idle_seconds) for measure in (measure_backups, measure_captures)]
-    print(format_table(rows, HEADINGS))
+    print(format_table(rows, HEADINGS), flush=True)
+    if sizes := [2] if options.smoke else options.clusters:
+        print(schedules_fleet.measure_all(sizes, options.smoke))
 
 
 if __name__ == "__main__":

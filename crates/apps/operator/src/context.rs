@@ -194,7 +194,8 @@ impl OperatorContext {
 
     /// Waits until this operator is known to be the leader, or is stopping.
     pub(crate) async fn wait_for_lease(&self) {
-        let (mut has_lease, mut stopping) = (self.has_lease.subscribe(), self.stopping.clone());
+        let mut has_lease = self.has_lease.subscribe();
+        let mut stopping = self.stopping.clone();
         tokio::select! {
             _ = has_lease.wait_for(|has_lease| *has_lease) => {}
             _ = stopping.wait_for(|stopping| *stopping) => {}

@@ -267,7 +267,8 @@ fn shared_bandwidth(
 
 /// Opens a store in the operator's process, from its spec and its Secrets.
 async fn open_store(context: &OperatorContext, found: &BackupStore) -> Result<Store, Failure> {
-    let (limits, spec) = (find_limits(context, found).await?, &found.spec);
+    let limits = find_limits(context, found).await?;
+    let spec = &found.spec;
     let store =
         StoreBuilder::in_operator(&limits, &spec.url, &spec.options, spec.credentials.is_some())?;
     let namespace = find_secret_namespace(context, found).await?;

@@ -264,7 +264,7 @@ async fn kustomize_gives_the_operator_the_rights_it_uses_and_no_others() {
     let client = client(&server).await;
     apply(&server, "-f", "deploy/operator/lifeboat-operator.yaml");
     apply(&server, "-k", "deploy/operator");
-    assert_eq!((kinds(&client).await, operators(&client, "lifeboat").await), (4, 1));
+    assert_eq!((kinds(&client).await, operators(&client, "lifeboat").await), (6, 1));
     until_rights(&client, "lifeboat", &["lifeboat", "default", ""], &[]).await;
     until_may_read_kinds(&client, "lifeboat", true).await;
 
@@ -282,7 +282,7 @@ async fn helm_installs_upgrades_and_uninstalls_and_leaves_kinds_and_objects_alon
     let server = KubeApi::start();
     let client = client(&server).await;
     helm(&server, ["backup", "install", "lifeboat"]).unwrap();
-    assert_eq!((kinds(&client).await, operators(&client, "backup").await), (4, 1));
+    assert_eq!((kinds(&client).await, operators(&client, "backup").await), (6, 1));
     until_rights(&client, "backup", &["backup", "default", ""], &[]).await;
 
     let stores =
@@ -306,12 +306,12 @@ async fn helm_installs_upgrades_and_uninstalls_and_leaves_kinds_and_objects_alon
     until_may_read_kinds(&client, "backup", true).await;
 
     helm(&server, ["backup", "uninstall", "lifeboat"]).unwrap();
-    assert_eq!((kinds(&client).await, operators(&client, "backup").await), (4, 0));
+    assert_eq!((kinds(&client).await, operators(&client, "backup").await), (6, 0));
     until_may(&client, "backup", "default", "get secrets", false).await;
     assert!(stores.get("s3").await.is_ok(), "the object is as it was");
 
     helm(&server, ["backup", "install", "lifeboat"]).unwrap();
-    assert_eq!((kinds(&client).await, operators(&client, "backup").await), (4, 1));
+    assert_eq!((kinds(&client).await, operators(&client, "backup").await), (6, 1));
 }
 
 /// Installs or upgrades the chart with a store and these schedules, outside the release's namespace.

@@ -140,6 +140,7 @@ impl From<HistoryError> for DrillError {
             | HistoryError::NoHistory { .. }
             | HistoryError::NoSuchPoint { .. }
             | HistoryError::AheadOfHistory(_)
+            | HistoryError::Unauthenticated { .. }
             | HistoryError::Repository(RepositoryError::NoSuchMark { .. }) => DrillCause::NoPoint,
             HistoryError::Repository(_)
             | HistoryError::OnlyBackup { .. }

@@ -37,8 +37,9 @@ async fn set_up_fleet(world: &mut World, cluster: &Cluster) {
 
 async fn wait_for_refusal(world: &World, name: &str, text: &str) {
     let is_refused = |store: &BackupStore| {
-        let ready = store.status.as_ref().and_then(|it| conditions::get(&it.conditions, "Ready"));
-        ready.is_some_and(|it| it.reason == "NotAllowed" && it.message.contains(text))
+        let ready =
+            store.status.as_ref().and_then(|status| conditions::get(&status.conditions, "Ready"));
+        ready.is_some_and(|ready| ready.reason == "NotAllowed" && ready.message.contains(text))
     };
     world.wait_for(name, text, is_refused).await;
 }

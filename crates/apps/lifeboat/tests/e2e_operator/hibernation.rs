@@ -38,7 +38,7 @@ async fn cluster_with_everything_stored_sleeps_without_an_alarm_and_is_recorded_
     let is_exported = async || {
         let metrics = operator.answers("/metrics").await;
         let mut series =
-            metrics.lines().filter(|it| it.starts_with("lifeboat_schedule_hibernating{"));
+            metrics.lines().filter(|line| line.starts_with("lifeboat_schedule_hibernating{"));
         series.any(|line| line.ends_with(" 1")).then_some(()).ok_or_else(String::new)
     };
     world.poll("the alert rules can see it", is_exported).await;

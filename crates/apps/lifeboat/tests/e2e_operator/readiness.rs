@@ -148,7 +148,8 @@ async fn neither_another_cluster_nor_a_deleted_schedule_deletes_backups() {
     world.kubectl(&Vec::from_iter(advice.split_once("kubectl ").unwrap().1.split(' ')));
     judged(&world, "a", "Scheduled", "").await;
     let left = world.manifests("shared");
-    assert!(left.len() == 1 && left[0].contains(&shared.last_success_backup.unwrap()), "{left:?}");
+    assert_eq!(left.len(), 2, "its own last backup, and that of the deleted schedule: {left:?}");
+    assert!(left[1].contains(&shared.last_success_backup.unwrap()), "{left:?}");
 }
 
 #[tokio::test]

@@ -94,7 +94,15 @@ async fn a_full_store_loses_what_retention_does_not_keep_and_the_backup_is_made(
     world.store("s3", "full", json!({ "options": options })).await;
     let backup = backup_of(&cluster.endpoints(), "s3", json!({ "attempts": 1 }));
     for name in ["oldest", "newer"] {
-        world.make::<EtcdBackup>(name, backup.clone()).await;
+        // An earlier schedule of that name has created them.
+        let owner = json!({
+            "apiVersion": "lifeboat.dev/v1alpha1", "kind": "EtcdBackupSchedule",
+            "name": "yearly", "uid": "earlier",
+        });
+        world.apply(&json!({
+            "apiVersion": "lifeboat.dev/v1alpha1", "kind": "EtcdBackup", "spec": backup,
+            "metadata": { "name": name, "ownerReferences": [owner] },
+        }));
         world.wait_for_phase(name, BackupPhase::Succeeded).await;
     }
     full.store(true, Ordering::Release);

@@ -1,6 +1,9 @@
 //! Stores: what is in them as objects, and what they keep from being deleted.
 
-use crate::e2e_operator::world::{World, backup_of, is_synced, plain};
+use crate::e2e_operator::{
+    schedules::run_now,
+    world::{World, backup_of, is_synced, plain},
+};
 use kube::{
     ResourceExt,
     api::{DeleteParams, ListParams, Patch, PatchParams},
@@ -177,9 +180,9 @@ async fn what_a_store_locks_stays_is_told_and_does_not_keep_the_operator_busy() 
         "schedule": testbed::distant_schedule(), "template": { "spec": template }, "retention": { "keepLast": 1 },
     });
     world.make::<EtcdBackupSchedule>("yearly", schedule).await;
-    let patch = json!({ "metadata": { "annotations": { "lifeboat.dev/run-now": "1" } } });
-    let schedules = world.all::<EtcdBackupSchedule>();
-    schedules.patch("yearly", &PatchParams::default(), &Patch::Merge(&patch)).await.unwrap();
+    run_now(&world, "yearly", "1").await;
+    world.wait_for_schedule("yearly", "Retained", "Pruned").await;
+    run_now(&world, "yearly", "2").await;
     let retained = |schedule: &EtcdBackupSchedule| {
         let status = schedule.status.clone().unwrap_or_default();
         conditions::get(&status.conditions, "Retained").cloned()
@@ -192,5 +195,5 @@ async fn what_a_store_locks_stays_is_told_and_does_not_keep_the_operator_busy() 
     assert_eq!(told.status, "True", "{told:?}");
     assert!(told.message.contains("locked in the store, the first until 2"), "{told:?}");
     let all = world.s3.list_in("locked", "p/");
-    assert_eq!(all.iter().filter(|path| path.ends_with("/manifest.json")).count(), 2, "{all:?}");
+    assert_eq!(all.iter().filter(|path| path.ends_with("/manifest.json")).count(), 3, "{all:?}");
 }

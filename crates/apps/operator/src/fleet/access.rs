@@ -109,7 +109,8 @@ pub(crate) async fn find_secret_namespace(
     context: &OperatorContext,
     store: &BackupStore,
 ) -> Result<String, Failure> {
-    let (namespace, name) = (store.namespace().unwrap_or_default(), store.name_any());
+    let namespace = store.namespace().unwrap_or_default();
+    let name = store.name_any();
     if !store.is_managed() {
         return Ok(namespace);
     }

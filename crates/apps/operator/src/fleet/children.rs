@@ -87,7 +87,8 @@ pub(super) async fn reconcile_children<K: Parent>(
             (false, reason.as_str(), format!("{text} (and {} more)", others.len()))
         }
     };
-    let (generation, now) = (parent.meta().generation, Timestamp::now());
+    let generation = parent.meta().generation;
+    let now = Timestamp::now();
     conditions::set(&mut status.conditions, "Ready", is_ready, reason, &text, generation, now);
     status.observed_generation = generation;
     status.operator_namespace = Some(context.settings.home.clone());
@@ -142,7 +143,8 @@ async fn apply_child<K: Parent>(
     wanted: K::Child,
     cached: Option<Arc<K::Child>>,
 ) -> Result<K::Child, Failure> {
-    let (api, params): (Api<K::Child>, _) = (context.api_beside(&wanted), PostParams::default());
+    let api: Api<K::Child> = context.api_beside(&wanted);
+    let params = PostParams::default();
     let rejected = |error| explain_rejection(&K::Child::kind(&()), error);
     let mut found = match cached {
         Some(cached) => Arc::unwrap_or_clone(cached),
@@ -154,7 +156,8 @@ async fn apply_child<K: Parent>(
         },
     };
 
-    let has_labels = wanted.labels().iter().all(|(key, it)| found.labels().get(key) == Some(it));
+    let has_labels =
+        wanted.labels().iter().all(|(key, value)| found.labels().get(key) == Some(value));
     if found.spec() == wanted.spec()
         && found.owner_references() == wanted.owner_references()
         && has_labels
@@ -194,9 +197,9 @@ fn describe<C: Child>(child: &C) -> String {
 fn find_problem<C: Child>(child: &C) -> Option<Problem> {
     C::HEALTH.iter().find_map(|type_| {
         let condition = conditions::get(child.conditions(), type_);
-        match condition.filter(|it| it.observed_generation == child.meta().generation) {
-            Some(it) if it.status == ConditionStatus::True.as_str() => None,
-            Some(it) => Some((it.reason.clone(), it.message.clone())),
+        match condition.filter(|found| found.observed_generation == child.meta().generation) {
+            Some(found) if found.status == ConditionStatus::True.as_str() => None,
+            Some(found) => Some((found.reason.clone(), found.message.clone())),
             None => Some(("Checking".to_owned(), format!("it has no {type_} condition yet"))),
         }
     })

@@ -35,7 +35,8 @@ impl Parent for ClusterEtcdBackupSchedule {
 
 impl ClusterEtcdBackupSchedule {
     fn build_child(&self, set: ObjectMeta) -> Result<EtcdBackupSchedule, Failure> {
-        let (namespace, name) = (set.namespace.unwrap_or_default(), set.name.unwrap_or_default());
+        let namespace = set.namespace.unwrap_or_default();
+        let name = set.name.unwrap_or_default();
         let mut spec = json!(self.spec.schedule);
         let cluster = &mut spec["template"]["spec"]["cluster"];
         // The namespace keeps the name unique where BackupStores share a URL.

@@ -24,11 +24,13 @@ pub(super) async fn check(
     if !is_named || !point.chosen.has_history || spec.accept_loss || spec.target.files.is_some() {
         return Ok(());
     }
-    let (repository, cluster) = (&point.access.repository, &point.access.cluster);
+    let repository = &point.access.repository;
+    let cluster = &point.access.cluster;
     let listed =
         futures::try_join!(repository.backups_by_index(cluster), repository.history(cluster));
     let (listing, catalog) = listed.map_err(|error| Failure::caused_by(&error))?;
-    let (backup, revision) = (point.chosen.backup.id(), point.chosen.revision());
+    let backup = point.chosen.backup.id();
+    let revision = point.chosen.revision();
     let stretches = catalog.list_stretches(&listing);
     let following = stretches.iter().filter(|stretch| stretch.has_base(backup));
     let last = following.map(|stretch| stretch.revisions.last).max();

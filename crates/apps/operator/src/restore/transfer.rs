@@ -56,7 +56,8 @@ pub(super) async fn offer(
             "run the operator with --listen, and with a Service that is named like its Lease",
         )
     })?;
-    let (key, (_, text)) = (name_key(restore), Identities::generate());
+    let key = name_key(restore);
+    let (_, text) = Identities::generate();
     let secret = Secret {
         metadata: ObjectMeta {
             name: Some(key.secret_name.clone()),
@@ -72,7 +73,8 @@ pub(super) async fn offer(
         Err(error) => return Err(explain_rejection("Secret", error)),
         Ok(_) => {}
     }
-    let (namespace, uid) = (restore.namespace().unwrap_or_default(), restore.uid());
+    let namespace = restore.namespace().unwrap_or_default();
+    let uid = restore.uid();
     let path = format!("restores/{namespace}/{}/{}", restore.name_any(), uid.unwrap_or_default());
     Ok(Transfer { url: format!("{operator}/{path}"), key })
 }
@@ -90,8 +92,8 @@ pub(crate) async fn serve(context: &OperatorContext, path: &[String; 3]) -> Resp
         };
         let namespace = restore.namespace().unwrap_or_default();
         let key = secrets::read_identities(context, &namespace, &name_key(&restore)).await?;
-        let (point, spool) =
-            (fetch_point(context, &restore).await?, context.settings.spool.clone());
+        let point = fetch_point(context, &restore).await?;
+        let spool = context.settings.spool.clone();
         let sealing = move || seal_point(point, &key, &spool).map(|file| (file, permit));
         let (file, permit) = tokio::task::spawn_blocking(sealing).await.expect("no panic")?;
         // The permit also limits the spool, so it lasts as long as the file.
@@ -160,7 +162,8 @@ async fn fetch_point(
 fn seal_point(point: LoadedPoint, key: &Identities, spool: &Path) -> Result<File, Failure> {
     let snapshot = point.verify(|_| {}).map_err(|error| Failure::caused_by(&error))?;
     let sealing = || -> Result<File, Box<dyn std::error::Error>> {
-        let (mut input, mut output) = (snapshot.try_clone_file()?, tempfile::tempfile_in(spool)?);
+        let mut input = snapshot.try_clone_file()?;
+        let mut output = tempfile::tempfile_in(spool)?;
         input.rewind()?;
         let encoding = Encoding { level: 1, recipients: key.recipients(), ..Encoding::default() };
         if !encoding.is_encrypted() {

@@ -141,12 +141,15 @@ fn start_task(
 /// Where the spec wants the capture to run, if it says so.
 fn find_requested_place(schedule: &EtcdBackupSchedule) -> Option<RunAs> {
     // The template has `Operator` by default, so that is no request.
-    let of_template = Some(schedule.spec.template.spec.run_as).filter(|it| *it == RunAs::Job);
+    let of_template = Some(schedule.spec.template.spec.run_as).filter(|place| *place == RunAs::Job);
     schedule.spec.history.as_ref()?.run_as.or(of_template)
 }
 
 fn had_deployment(schedule: &EtcdBackupSchedule) -> bool {
-    schedule.status.as_ref().is_some_and(|it| conditions::get(&it.conditions, DEPLOYED).is_some())
+    schedule
+        .status
+        .as_ref()
+        .is_some_and(|status| conditions::get(&status.conditions, DEPLOYED).is_some())
 }
 
 /// Decides where a schedule's capture runs, and publishes its state.
@@ -277,9 +280,9 @@ impl CaptureKeeper<'_> {
             place: BackupLabels::of_spec(namespace.clone(), &schedule.spec.template.spec),
             recorded: summary.as_ref().and_then(|summary| summary.recorded),
             recording,
-            is_drained: summary
-                .as_ref()
-                .is_some_and(|it| it.has_started && it.has_stored && it.spool_bytes == 0),
+            is_drained: summary.as_ref().is_some_and(|summary| {
+                summary.has_started && summary.has_stored && summary.spool_bytes == 0
+            }),
             deployed,
         };
         if context.captures.record_capture(schedule.uid().unwrap_or_default(), &status) {

@@ -166,7 +166,8 @@ impl ScheduleActions<'_> {
         if !must_list && !has_stored && !is_new(schedule, status) {
             return None;
         }
-        let (mut last, mut expected) = (inspections.take(schedule), expect(schedule, status));
+        let mut last = inspections.take(schedule);
+        let mut expected = expect(schedule, status);
         if self.is_asleep {
             expect_no_writes(&mut expected, capture, now);
             last.evidence.running = None;
@@ -407,7 +408,8 @@ fn expect(schedule: &EtcdBackupSchedule, status: &EtcdBackupScheduleStatus) -> E
 /// Lifts the age limits of a hibernating cluster. That of history ends two to three hours from now,
 /// because `lifeboat status` keeps applying it if the operator is gone.
 fn expect_no_writes(expected: &mut Expectations, capture: LiveCapture, now: Timestamp) {
-    let asleep = capture.latest.map_or(SignedDuration::ZERO, |it| now.duration_since(it.time));
+    let asleep =
+        capture.latest.map_or(SignedDuration::ZERO, |latest| now.duration_since(latest.time));
     let hours = asleep.as_hours().unsigned_abs() + 3;
     expected.history = ExpectedHistory::Enabled(Duration::from_hours(hours));
     expected.stale_after = Some(Duration::from_hours(100 * 365 * 24));

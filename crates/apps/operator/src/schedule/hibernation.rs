@@ -167,7 +167,8 @@ mod tests {
 
     /// The state after `state`, which was entered `seconds` ago.
     fn next(state: Option<&'static str>, seconds: i64, scale: Scale, works: bool) -> &'static str {
-        let (mut status, now) = (EtcdBackupScheduleStatus::default(), Timestamp::now());
+        let mut status = EtcdBackupScheduleStatus::default();
+        let now = Timestamp::now();
         let since = now - SignedDuration::from_secs(seconds);
         Hibernation(state.map(describe)).write_to(&mut status, None, since);
         let segment_age = Duration::from_secs(10);

@@ -30,10 +30,12 @@ pub(super) async fn list_owners(
     context: &OperatorContext,
     schedule: &EtcdBackupSchedule,
 ) -> Result<Owners, Failure> {
-    let (namespace, own) = (schedule.namespace().unwrap_or_default(), &schedule.spec.template.spec);
+    let namespace = schedule.namespace().unwrap_or_default();
+    let own = &schedule.spec.template.spec;
     let cache = context.cache(&namespace);
     // Several BackupStores can have one URL, for example with different options.
-    let find_url = |store: &str| cache.find_store(&namespace, store).map(|it| it.spec.url.clone());
+    let find_url =
+        |store: &str| cache.find_store(&namespace, store).map(|store| store.spec.url.clone());
     let is_own_store = |store: &str| find_url(store) == find_url(&own.store_name);
 
     let schedules = cache.schedules.find_listed(&format!("{namespace}/")).await?;
@@ -62,7 +64,7 @@ pub(super) async fn list_owners(
 
 fn describe_other(schedule: &EtcdBackupSchedule) -> OtherOwner {
     let spec = &schedule.spec;
-    let policy = spec.retention.as_ref().and_then(|it| to_policy(it, &spec.time_zone).ok());
+    let policy = spec.retention.as_ref().and_then(|rules| to_policy(rules, &spec.time_zone).ok());
     OtherOwner {
         name: name_schedule(&schedule.name_any()),
         // Without valid rules, a schedule keeps everything.

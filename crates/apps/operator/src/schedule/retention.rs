@@ -189,7 +189,8 @@ pub(super) async fn prune_store(
     let mut backups: Vec<_> = plan.backups.iter().map(|backup| backup.decision.id).collect();
     let mut present: BTreeSet<_> = plan.unreadable.iter().map(|(id, _)| id.to_string()).collect();
     let reasons = plan.backups.iter().flat_map(|backup| &backup.decision.reasons);
-    let unmanaged = reasons.filter(|it| matches!(it, RetentionReason::OtherOwner { .. })).count();
+    let unmanaged =
+        reasons.filter(|reason| matches!(reason, RetentionReason::OtherOwner { .. })).count();
     let report = PRUNER.execute(plan, &repository).await.map_err(failed)?;
     backups.retain(|id| !report.removed.contains(id));
     present.extend(backups.iter().map(ToString::to_string));

@@ -67,9 +67,11 @@ impl SecretCache {
             self.lock().get_or_insert_default();
             while let Some(event) = events.try_next().await? {
                 version = match event {
-                    WatchEvent::Added(it) | WatchEvent::Modified(it) | WatchEvent::Deleted(it) => {
-                        self.forget(&it);
-                        it.resource_version().unwrap_or(version)
+                    WatchEvent::Added(secret)
+                    | WatchEvent::Modified(secret)
+                    | WatchEvent::Deleted(secret) => {
+                        self.forget(&secret);
+                        secret.resource_version().unwrap_or(version)
                     }
                     WatchEvent::Bookmark(bookmark) => bookmark.metadata.resource_version,
                     WatchEvent::Error(status) => return Err(kube::Error::Api(status)),

@@ -48,7 +48,8 @@ impl Owners {
     ) -> Vec<RetentionDecision> {
         let decide_for = |name: &String, policy: &Policy| {
             let backups = listing.backups.iter();
-            let own = backups.filter(|backup| self.find_owner(backup).is_none_or(|it| it == name));
+            let own =
+                backups.filter(|backup| self.find_owner(backup).is_none_or(|owner| owner == name));
             decide_all(&Vec::from_iter(own.map(ListedBackup::candidate)), now, policy)
         };
         let keep = |id, reason| RetentionDecision { id, keep: true, reasons: vec![reason] };

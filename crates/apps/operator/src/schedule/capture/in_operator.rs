@@ -106,7 +106,9 @@ impl ScheduleCapture {
             (&namespace, spec.cluster.tls.as_ref().map(|from| &from.secret_name)),
             (&namespace, spec.cluster.auth_secret_name.as_ref()),
         ];
-        for (namespace, name) in secrets.into_iter().filter_map(|(it, name)| Some((it, name?))) {
+        for (namespace, name) in
+            secrets.into_iter().filter_map(|(namespace, name)| Some((namespace, name?)))
+        {
             SecretContent::read(context, namespace, name).await?.hash(digest);
         }
         // A capture also runs without private keys.
