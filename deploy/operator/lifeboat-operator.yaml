@@ -3476,6 +3476,11 @@ spec:
                   schedule's backups.
                 format: date-time
                 type: string
+              statefulSetGeneration:
+                description: Generation of the StatefulSet that the `Hibernating`
+                  condition describes.
+                format: int64
+                type: integer
               verify:
                 description: Verification.
                 properties:

@@ -4,6 +4,24 @@ rule_files: [rules.yaml]
 evaluation_interval: 1m
 
 tests:
+# One release does not hide that another has stopped.
+- interval: 1m
+  input_series:
+  - series: lifeboat_operator_leader{job="rest"}
+    values: 1x60
+  - series: lifeboat_operator_leader{job="shard-a"}
+    values: 1x10 stale
+  alert_rule_test:
+  - {eval_time: 20m, alertname: LifeboatNoOperator}
+  - eval_time: 30m
+    alertname: LifeboatNoOperator
+    exp_alerts:
+    - exp_labels: {severity: critical, job: shard-a}
+      exp_annotations:
+        summary: 'No Lifeboat operator is active'
+        description: >-
+          No backups run and no other Lifeboat alert can fire until an operator is the leader.
+
 # A hibernating cluster gets neither backups nor history.
 - interval: 1m
   input_series:

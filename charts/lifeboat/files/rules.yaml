@@ -137,7 +137,12 @@ groups:
       summary: 'The private key of BackupStore {{ $labels.namespace }}/{{ $labels.name }} is missing'
       description: Backups continue, but restores fail. See the Decryptable condition.
   - alert: LifeboatNoOperator
-    expr: (sum(lifeboat_operator_leader) or vector(0)) < 1
+        # The second part is for one of several releases that divide a fleet.
+    expr: |
+      (sum(lifeboat_operator_leader) or vector(0)) < 1
+        or (max by (job) (max_over_time(lifeboat_operator_leader[1d]))
+          unless on (job) lifeboat_operator_leader == 1
+          and on () lifeboat_operator_leader == 1)
     for: 15m
     labels: {severity: critical}
     annotations:

@@ -2108,6 +2108,10 @@ spec:
                 description: Time of the latest restore point, from history or this schedule's backups.
                 format: date-time
                 type: string
+              statefulSetGeneration:
+                description: Generation of the StatefulSet that the `Hibernating` condition describes.
+                format: int64
+                type: integer
               verify:
                 description: Verification.
                 properties:

@@ -22,6 +22,8 @@ pub(crate) struct CaptureStatus {
     pub(crate) recording: Verdict,
     /// Whether the capture has followed etcd, and has uploaded all that it has spooled.
     pub(crate) is_drained: bool,
+    /// Whether its spool has changes that it can still upload.
+    pub(crate) has_backlog: bool,
     /// Only if a Deployment is wanted.
     pub(crate) deployed: Option<Verdict>,
 }

@@ -22,6 +22,7 @@ mod retention;
 mod series;
 mod shared_name;
 mod store_changes;
+mod unselected;
 
 use crate::{
     api::{BackupPhase, EtcdBackup, EtcdBackupSchedule, EtcdBackupScheduleStatus},
@@ -309,8 +310,9 @@ pub async fn run_controller(
     let (trigger, triggered) = mpsc::unbounded();
     let cache = context.cache(scope.0.as_deref().unwrap_or_default());
     cache.schedule_trigger.get_or_init(|| trigger);
+    let on_event = unselected::handle_events(context.clone());
     let controller = scope
-        .controller_with(&context, "EtcdBackupSchedule", cache.schedules.clone(), |_| {})
+        .controller_with(&context, "EtcdBackupSchedule", cache.schedules.clone(), on_event)
         .reconcile_on(triggered)
         .owns_stream(scope.watch_jobs(&context, &checks::job_selector()))
         .graceful_shutdown_on(stop);

@@ -1,9 +1,9 @@
 //! Restores after everything in Kubernetes was lost, and only the store remains.
 
 use crate::e2e_operator::{
-    history::record_value,
-    pods::{etcd_set, job},
-    repeats::run_id,
+    history::{change_schedule, record_value},
+    pods::{etcd_set, job, remove_pod_of_set, wait_until_scaled},
+    repeats::{run_id, run_step},
     restores::{IDENTITY, carry_out, name_members},
     schedules::schedule,
     targets::{patch, wait_until_told},
@@ -86,6 +86,32 @@ async fn manuals_disaster_recovery_finds_every_stored_write() {
     assert_eq!(restored.status.unwrap().revision, Some(last));
     assert_eq!(read_all(&cluster), written);
     world.wait_for_schedule("prod", "Protected", "True").await;
+}
+
+#[tokio::test]
+async fn latest_does_not_replace_a_stopped_member_that_has_unstored_writes() {
+    let world = World::ready().await;
+    let mut cluster = plain(Etcd::V3_6);
+    let operator = install(&world, &cluster).await;
+    world.wait_for_schedule("prod", "Recording", "Current").await;
+    let stored = record_value(&cluster, &operator, "stored").await;
+    change_schedule(&world, json!({ "suspend": true }), "Suspended").await;
+    operator.kill();
+    cluster.put("key", "only in the volume");
+    cluster.stop(0);
+
+    let _operator = world.start_operator_with("b", &["--image", "lifeboat:1"]);
+    world.apply(&find_manuals_restore(&world, &cluster));
+    let id = run_id(&world.all().get("recover").await.unwrap());
+    run_step(&world, &cluster, &id, "probe").await;
+    wait_until_scaled(&world, 0).await;
+    remove_pod_of_set(&world).await;
+    run_step(&world, &cluster, &id, "build").await;
+    let text = format!("up to revision {}, but history ends at revision {stored}", stored.0 + 1);
+    let has_failed = |restore: &EtcdRestore| json!(restore.status).to_string().contains(&text);
+    world.wait_for("recover", "refused", has_failed).await;
+    cluster.start(0);
+    assert_eq!(cluster.etcdctl(["get", "key"]).stdout, "key\nonly in the volume\n");
 }
 
 #[tokio::test]

@@ -126,10 +126,14 @@ async fn operators_divide_the_objects_by_label() {
     world.wait_for_schedule("own", "Protected", "True").await;
     let other: EtcdBackupSchedule = world.all().get("other").await.unwrap();
     assert!(other.status.is_none());
+    world.kubectl(&["label", "bst/own", "ebs/own", "shard-"]);
+    world.wait_for_schedule("own", "Protected", "NoOperator").await;
     operator.kill();
 
     let _rest = world.start_operator_with("rest", &["--selector", "!shard"]);
-    world.wait_for_schedule("other", "Protected", "True").await;
+    for name in ["other", "own"] {
+        world.wait_for_schedule(name, "Protected", "True").await;
+    }
     assert_eq!((world.manifests("own").len(), world.manifests("other").len()), (1, 1));
 }
 

@@ -13,13 +13,14 @@ use serde_json::json;
 use testbed::Etcd;
 
 #[tokio::test]
-async fn cluster_with_everything_stored_sleeps_without_an_alarm_and_is_recorded_when_it_wakes() {
+async fn cluster_with_everything_stored_sleeps_without_an_alarm_until_it_has_run_unseen() {
     let world = World::ready().await;
     let mut cluster = plain(Etcd::V3_6);
     world.store("s3", "hibernation", json!({})).await;
     etcd_set(&world).await;
     let host = format!("etcd-0.peers.{}.svc", world.namespace);
-    let operator = world.start_operator_knowing(&[host], &["--listen", "127.0.0.1:0"]);
+    let hosts = [host];
+    let operator = world.start_operator_knowing(&hosts, &["--listen", "127.0.0.1:0"]);
     let members = address_set(&cluster);
     let template =
         json!({ "storeName": "s3", "cluster": { "name": "prod", "statefulSet": members } });
@@ -50,4 +51,16 @@ async fn cluster_with_everything_stored_sleeps_without_an_alarm_and_is_recorded_
     patch_status::<StatefulSet>(&world, "etcd", &ready).await;
     record_value(&cluster, &operator, "in the morning").await;
     world.wait_for_schedule("prod", "Recording", "Current").await;
+
+    world.kubectl(&["scale", "statefulset/etcd", "--replicas=0"]);
+    patch_status::<StatefulSet>(&world, "etcd", &json!({ "status": { "readyReplicas": 0 } })).await;
+    remove_pod_of_set(&world).await;
+    cluster.stop(0);
+    world.wait_for_schedule("prod", "Hibernating", "Stored").await;
+    // It runs once more, while no operator does.
+    operator.kill();
+    world.kubectl(&["scale", "statefulset/etcd", "--replicas=1"]);
+    world.kubectl(&["scale", "statefulset/etcd", "--replicas=0"]);
+    let _operator = world.start_operator_knowing(&hosts, &[]);
+    world.wait_for_schedule("prod", "Hibernating", "Unstored").await;
 }

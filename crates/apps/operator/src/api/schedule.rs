@@ -159,6 +159,9 @@ pub struct EtcdBackupScheduleStatus {
     /// than 100 captures.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history: Option<ScheduleHistoryStatus>,
+    /// Generation of the StatefulSet that the `Hibernating` condition describes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stateful_set_generation: Option<i64>,
     /// Restore drills.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drill: Option<CheckStatus>,

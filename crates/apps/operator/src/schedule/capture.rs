@@ -283,6 +283,7 @@ impl CaptureKeeper<'_> {
             is_drained: summary.as_ref().is_some_and(|summary| {
                 summary.has_started && summary.has_stored && summary.spool_bytes == 0
             }),
+            has_backlog: summary.as_ref().is_some_and(|summary| summary.spool_bytes > 0),
             deployed,
         };
         if context.captures.record_capture(schedule.uid().unwrap_or_default(), &status) {

@@ -7,6 +7,7 @@
 //!
 //! The state is the reason of the `Hibernating` condition. Only a capture that has followed etcd to
 //! its end shows that everything is stored, so a schedule without history never hibernates.
+//! Neither does a StatefulSet that may have run since the operator last saw it.
 
 use super::{capture::choose_capture_options, recording::RECORDING};
 use crate::{
@@ -34,6 +35,12 @@ const WAKING_GRACE: Duration = Duration::from_mins(5);
 
 /// The time beyond the segment age in which a capture spools its last changes and reports that.
 const SEAL_GRACE: Duration = Duration::from_secs(5);
+
+/// How long a capture with an empty spool may take to show that it has followed etcd.
+const CAPTURE_GRACE: Duration = Duration::from_mins(1);
+
+/// StatefulSets are not watched, and the capture may miss a short run.
+const RECHECK_STORED: SignedDuration = SignedDuration::from_secs(30);
 
 /// How soon a state that ends by itself is checked again.
 const RECHECK: SignedDuration = SignedDuration::from_secs(10);
@@ -65,11 +72,16 @@ impl Scale {
 struct CaptureFacts {
     is_recording: bool,
     is_drained: bool,
+    has_backlog: bool,
     segment_age: Duration,
 }
 
 /// The schedule's new `Hibernating` condition, if it has one.
-pub(super) struct Hibernation(Option<Verdict>);
+#[derive(Default)]
+pub(super) struct Hibernation {
+    verdict: Option<Verdict>,
+    set_generation: Option<i64>,
+}
 
 impl Hibernation {
     pub(super) async fn observe(
@@ -79,25 +91,32 @@ impl Hibernation {
     ) -> Result<Self, Failure> {
         let members = schedule.spec.template.spec.cluster.stateful_set.as_ref();
         let options = choose_capture_options(schedule).ok().flatten();
-        let Some((members, options)) = members.zip(options) else { return Ok(Self(None)) };
+        let Some((members, options)) = members.zip(options) else { return Ok(Self::default()) };
         let sets: Api<StatefulSet> = context.api_beside(schedule);
-        let Some(set) = sets.get_opt(&members.name).await? else { return Ok(Self(None)) };
+        let Some(set) = sets.get_opt(&members.name).await? else { return Ok(Self::default()) };
 
         let shown = schedule.status.as_ref().map_or(&[][..], |status| &status.conditions);
         let capture = context.captures.find_status(&schedule.uid().unwrap_or_default());
         let facts = CaptureFacts {
             is_recording: conditions::find_true(shown, RECORDING).is_some(),
-            is_drained: capture.is_some_and(|capture| capture.is_drained),
+            is_drained: capture.as_ref().is_some_and(|capture| capture.is_drained),
+            has_backlog: capture.is_some_and(|capture| capture.has_backlog),
             segment_age: options.segment_age,
         };
-        let state = decide(conditions::get(shown, HIBERNATING), Scale::of(&set), facts, now);
-        Ok(Self(state.map(describe)))
+        let mut before = conditions::get(shown, HIBERNATING).cloned();
+        let seen = schedule.status.as_ref().and_then(|status| status.stateful_set_generation);
+        if let Some(before) = before.as_mut().filter(|before| may_have_run(&set, before, seen)) {
+            UNSTORED.clone_into(&mut before.reason);
+        }
+        let verdict = decide(before.as_ref(), Scale::of(&set), facts, now).map(describe);
+        let set_generation = set.metadata.generation.filter(|_| verdict.is_some());
+        Ok(Self { verdict, set_generation })
     }
 
     /// Whether scheduled backups wait. They would only fail, unless they read a volume.
     pub(super) fn pauses_runs(&self, schedule: &EtcdBackupSchedule) -> bool {
         schedule.spec.template.spec.volume_snapshot.is_none()
-            && self.0.as_ref().is_some_and(|(_, reason, _)| *reason != UNSTORED)
+            && self.verdict.as_ref().is_some_and(|(_, reason, _)| *reason != UNSTORED)
     }
 
     /// Sets the condition, and returns how soon it must be checked again.
@@ -107,12 +126,17 @@ impl Hibernation {
         generation: Option<i64>,
         now: Timestamp,
     ) -> Option<SignedDuration> {
-        let Some((is, reason, text)) = &self.0 else {
+        status.stateful_set_generation = self.set_generation;
+        let Some((is, reason, text)) = &self.verdict else {
             status.conditions.retain(|condition| condition.type_ != HIBERNATING);
             return None;
         };
         conditions::set(&mut status.conditions, HIBERNATING, *is, reason, text, generation, now);
-        [STOPPING, UPLOADING, WAKING].contains(reason).then_some(RECHECK)
+        match *reason {
+            UNSTORED => None,
+            STORED => Some(RECHECK_STORED),
+            _ => Some(RECHECK),
+        }
     }
 }
 
@@ -120,6 +144,13 @@ impl Hibernation {
 pub(super) fn is_asleep(status: &EtcdBackupScheduleStatus) -> bool {
     let condition = conditions::get(&status.conditions, HIBERNATING);
     condition.is_some_and(|condition| [STORED, WAKING].contains(&condition.reason.as_str()))
+}
+
+/// Scaling up and down again takes two generations.
+fn may_have_run(set: &StatefulSet, before: &Condition, seen: Option<i64>) -> bool {
+    let is_recreated =
+        set.creation_timestamp().is_some_and(|time| time > before.last_transition_time);
+    is_recreated || set.metadata.generation > seen.map(|generation| generation + 1)
 }
 
 fn decide(
@@ -132,6 +163,7 @@ fn decide(
     let since = before.map_or(now, |condition| condition.last_transition_time.0);
     let age = Duration::try_from(now.duration_since(since)).unwrap_or_default();
     let is_uploaded = capture.is_drained && age >= capture.segment_age + SEAL_GRACE;
+    let may_upload = capture.has_backlog || age < capture.segment_age + CAPTURE_GRACE;
     match (scale, state) {
         (Scale::Starting, Some(STORED)) => Some(WAKING),
         (Scale::Starting, Some(WAKING)) if age < WAKING_GRACE => Some(WAKING),
@@ -139,7 +171,7 @@ fn decide(
         (Scale::Stopping, _) => Some(STOPPING),
         (Scale::Stopped, Some(STORED)) => Some(STORED),
         (Scale::Stopped, Some(UPLOADING)) if is_uploaded => Some(STORED),
-        (Scale::Stopped, Some(UPLOADING)) => Some(UPLOADING),
+        (Scale::Stopped, Some(UPLOADING)) if may_upload => Some(UPLOADING),
         (Scale::Stopped, None | Some(STOPPING)) if capture.is_recording => Some(UPLOADING),
         (Scale::Stopped, _) => Some(UNSTORED),
     }
@@ -155,7 +187,7 @@ fn describe(state: &'static str) -> Verdict {
         WAKING => (ConditionStatus::False, "waiting until a pod of the StatefulSet is ready"),
         _ => (
             ConditionStatus::False,
-            "history was not being recorded when etcd stopped, so writes may be missing; scale the StatefulSet up until the Recording condition is true",
+            "the operator did not see history being recorded until etcd stopped, so writes may be missing; scale the StatefulSet up until the Recording condition is true",
         ),
     };
     (status, state, text.to_owned())
@@ -170,9 +202,15 @@ mod tests {
         let mut status = EtcdBackupScheduleStatus::default();
         let now = Timestamp::now();
         let since = now - SignedDuration::from_secs(seconds);
-        Hibernation(state.map(describe)).write_to(&mut status, None, since);
+        let before = Hibernation { verdict: state.map(describe), set_generation: None };
+        before.write_to(&mut status, None, since);
         let segment_age = Duration::from_secs(10);
-        let capture = CaptureFacts { is_recording: works, is_drained: works, segment_age };
+        let capture = CaptureFacts {
+            is_recording: works,
+            is_drained: works,
+            has_backlog: false,
+            segment_age,
+        };
         decide(status.conditions.first(), scale, capture, now).unwrap_or("none")
     }
 
@@ -183,6 +221,7 @@ mod tests {
         assert_eq!(next(Some(UNSTORED), 60, Scale::Stopped, true), UNSTORED);
         assert_eq!(next(Some(UPLOADING), 5, Scale::Stopped, true), UPLOADING);
         assert_eq!(next(Some(UPLOADING), 60, Scale::Stopped, false), UPLOADING);
+        assert_eq!(next(Some(UPLOADING), 90, Scale::Stopped, false), UNSTORED);
         assert_eq!(next(Some(UPLOADING), 60, Scale::Stopped, true), STORED);
         assert_eq!(next(Some(STORED), 86400, Scale::Stopped, false), STORED);
     }

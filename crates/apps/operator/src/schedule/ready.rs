@@ -32,7 +32,7 @@ use repository::BackupId;
 use status::{Check, ClusterStatus, Finding, FindingKind};
 
 pub(super) const READY: &str = "Ready";
-const PROTECTED: &str = "Protected";
+pub(super) const PROTECTED: &str = "Protected";
 const NOT_RECORDING: &str = "HistoryNotRecording";
 
 /// The reason while the last backup is a failed one.

@@ -3,7 +3,7 @@
 use super::{
     VolumeError, VolumeReport, VolumeRequest, VolumeTarget, io_error,
     login::try_logins,
-    traces::{RestoreMarker, read_old_revision},
+    traces::{RestoreMarker, read_last_revision, read_old_revision},
 };
 use advice::OnLoss;
 use backup::{
@@ -80,6 +80,9 @@ pub struct BuiltData {
     /// The highest revision of the volume's old data, or 0. Older images do not report it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub old_revision: Option<Revision>,
+    /// The last write of the data that is replaced, if that can be read.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_write: Option<Revision>,
 }
 
 impl BuiltData {
@@ -342,5 +345,6 @@ fn describe_built(swap: &DataDirSwap, member: &Path) -> Result<BuiltData, Volume
         revision: Revision(hash.hash_revision),
         hash_kv: hash.hash,
         old_revision: Some(read_old_revision(swap)),
+        last_write: read_last_revision(swap),
     })
 }

@@ -7,10 +7,13 @@ use super::{
 use crate::{
     api::{BumpRevision, VolumePhase},
     conditions::whole_seconds,
+    failure::ConditionReason,
     volume::{BuiltData, VolumeReport},
 };
+use history::RestorePoint;
 use kube::ResourceExt;
 use restore::has_margin;
+use units::Revision;
 
 /// The reason if etcd would look for its data elsewhere.
 pub(super) const DATA_DIR_MOVED: &str = "DataDirMoved";
@@ -97,6 +100,7 @@ impl DecisionBuilder<'_> {
             return Ok(true);
         }
         let Some(built) = answer.built else { return Ok(false) };
+        self.check_unstored_writes(&built)?;
         if !self.accept_revision(&built) {
             return Ok(false);
         }
@@ -109,6 +113,24 @@ impl DecisionBuilder<'_> {
         }
         (self.status.restored_revision, self.status.hash_kv) = built;
         Ok(true)
+    }
+
+    /// Fails if `latest` would discard writes that only a stopped member has. History of a cluster
+    /// that was serving has been waited for.
+    fn check_unstored_writes(&self, built: &BuiltData) -> Result<(), PhaseOutcome> {
+        let Some(history) = &self.status.history else { return Ok(()) };
+        let stored = history.recorded_revision;
+        let expects_all = matches!(history.asked.at.parse(), Ok(RestorePoint::Latest))
+            && stored > Revision::UNSET
+            && self.status.old_members.is_empty()
+            && !self.restore.spec.accept_loss;
+        let Some(last) = built.last_write.filter(|last| expects_all && *last > stored) else {
+            return Ok(());
+        };
+        let text = format!(
+            "a volume has writes up to revision {last}, but history ends at revision {stored}; run etcd until history has them, or to discard them, create another EtcdRestore with `acceptLoss: true`"
+        );
+        Err(PhaseOutcome::Fail(ConditionReason::KnownLoss.as_str(), text))
     }
 
     /// Whether new data starts safely above the old data of all volumes so far.

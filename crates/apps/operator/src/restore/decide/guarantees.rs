@@ -81,7 +81,8 @@ fn the_revision_passes_the_store_the_members_and_every_volume() {
                 world.done(action.clone());
                 if let RestoreAction::StartJob(VolumeStep::Build, index) = action {
                     let old_revision = Some(Revision(volumes[index]));
-                    let built = Some(BuiltData { revision, hash_kv: 5, old_revision });
+                    let built =
+                        Some(BuiltData { revision, hash_kv: 5, old_revision, last_write: None });
                     let report = VolumeReport { built, ..VolumeReport::default() };
                     world
                         .seen

@@ -158,7 +158,12 @@ impl World {
                 *job = JobProgress::Failed("no room".to_owned());
                 continue;
             }
-            let built = BuiltData { revision: Revision(1007), hash_kv: 5, old_revision: None };
+            let built = BuiltData {
+                revision: Revision(1007),
+                hash_kv: 5,
+                old_revision: None,
+                last_write: None,
+            };
             let state = match step {
                 VolumeStep::Probe | VolumeStep::Hold => SwapState::Untouched,
                 VolumeStep::Build => SwapState::Built,
@@ -621,7 +626,8 @@ fn new_data_that_differ_are_not_put_in_place() {
     let mut world = World::of_set();
     world.until(Building);
     world.turn(0);
-    let built = Some(BuiltData { revision: Revision(9), hash_kv: 9, old_revision: None });
+    let built =
+        Some(BuiltData { revision: Revision(9), hash_kv: 9, old_revision: None, last_write: None });
     let other = VolumeReport { built, ..VolumeReport::default() };
     world.seen.jobs.insert((VolumeStep::Build, 1), JobProgress::Succeeded(other));
     world.run().is_as_before();
