@@ -278,7 +278,7 @@ until_true 120 'another is there' is_back
 outage=$((SECONDS - outage))
 backup after-outage open "$set37"
 succeeds after-outage
-# A leader that cannot renew its Lease for 10 s ends, and its container is started again. It renews every 4 s.
+# A leader ends only if the standby has taken its Lease, which it renews every 4 s.
 if [ "$outage" -lt 4 ]; then [ "$(started)" = "$before" ] || fail "operators were started again: $(started), before: $before"; fi
 [ "$(started | cut -d' ' -f1)" = "$(echo "$before" | cut -d' ' -f1)" ] || fail "other operators: $(started), before: $before"
 say "the same operators go on; they were started again so often: $(started | cut -d' ' -f2 | paste -sd' ')"
