@@ -45,6 +45,8 @@ pub struct Expectations {
     pub retention: Option<Policy>,
     /// Backups that started up to this time count as this cluster's, wherever they came from.
     pub adopted: Option<Timestamp>,
+    /// Whether etcd has stopped, and no capture is known to have followed it to its end.
+    pub has_unrecorded_stop: bool,
 }
 
 /// Whether history should be recorded.
@@ -89,6 +91,7 @@ impl Expectations {
                 .then(|| policy.clone()),
             only_keys: None,
             adopted: None,
+            has_unrecorded_stop: false,
         }
     }
 

@@ -129,8 +129,12 @@ pub(crate) fn advise_new_base() -> Advice {
 }
 
 /// Checks the end of history with what a running capture has reported since the listing.
-pub(crate) fn check_capture(evidence: &Evidence) -> Option<Finding> {
+pub(crate) fn check_capture(evidence: &Evidence, expected: &Expectations) -> Option<Finding> {
     let (listed, capture) = (evidence.history_end.clone(), evidence.capture);
+    if expected.has_unrecorded_stop {
+        let worse = listed.filter(|finding| finding.kind != FindingKind::HistoryBehind);
+        return worse.or_else(|| Some(report_unrecorded_stop()));
+    }
     match capture.is_current {
         None => listed,
         // A capture learns of damage and of deleted objects only at its own next listing.
@@ -196,6 +200,12 @@ fn report_behind(message: String) -> Finding {
         "check that etcd and `lifeboat serve` (or `lifeboat history capture`) are running, and \
          read the capture's log"
     );
+    Finding::problem(FindingKind::HistoryBehind, message, help)
+}
+
+fn report_unrecorded_stop() -> Finding {
+    let message = "etcd has stopped, and history may lack its last writes";
+    let help = advise!("run etcd until history has caught up");
     Finding::problem(FindingKind::HistoryBehind, message, help)
 }
 

@@ -82,7 +82,7 @@ pub(crate) fn list_findings(
             let stale = backups::check_age(last.finished, expected, now);
             attention.extend(stale.or_else(|| evidence.doubt?.check_age(expected, now)));
         }
-        attention.extend(history::check_capture(evidence));
+        attention.extend(history::check_capture(evidence, expected));
         if let Some(schedule) = &expected.verify {
             attention.extend(check_verification(schedule, evidence.last_verification, since, now));
         }

@@ -115,6 +115,19 @@ async fn latest_does_not_replace_a_stopped_member_that_has_unstored_writes() {
 }
 
 #[tokio::test]
+async fn schedule_is_not_protected_once_its_key_is_replaced() {
+    let world = World::ready().await;
+    let cluster = plain(Etcd::V3_6);
+    let _operator = install(&world, &cluster).await;
+    world.wait_for_schedule("prod", "Protected", "True").await;
+
+    let (_, other) = codec::Identities::generate();
+    let patch = json!({ "stringData": { "key.txt": *other } });
+    world.kubectl(&["patch", "secret/key", "-p", &patch.to_string()]);
+    world.wait_for_schedule("prod", "Protected", "KeyMissing").await;
+}
+
+#[tokio::test]
 async fn restore_from_git_needs_a_new_confirmation_even_if_it_never_passed_its_check() {
     let world = World::ready().await;
     let mut cluster = plain(Etcd::V3_6);

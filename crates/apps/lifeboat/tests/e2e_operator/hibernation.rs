@@ -63,4 +63,6 @@ async fn cluster_with_everything_stored_sleeps_without_an_alarm_until_it_has_run
     world.kubectl(&["scale", "statefulset/etcd", "--replicas=0"]);
     let _operator = world.start_operator_knowing(&hosts, &[]);
     world.wait_for_schedule("prod", "Hibernating", "Unstored").await;
+    let verdict = world.wait_for_schedule("prod", "Protected", "False").await;
+    assert!(verdict.contains("history may lack its last writes"), "{verdict}");
 }

@@ -173,7 +173,7 @@ impl ScheduleActions<'_> {
             last.evidence.running = None;
         }
         let uses_own_identity = store.is_some_and(|it| has_own_identity(schedule, it));
-        let changes = self.digest_changes(status, store);
+        let changes = self.digest_changes(status, store).await;
         let is_settled = last.is_protected || schedule.spec.suspend;
         let age_max = if is_settled { LISTING_AGE_MAX } else { UNPROTECTED_LISTING_AGE_MAX };
         let is_outdated = last.listed.is_none_or(|at| now.duration_since(at) > age_max);
@@ -259,7 +259,7 @@ impl ScheduleActions<'_> {
     }
 
     /// Changes whenever the objects show that the repository or the expectations have changed.
-    fn digest_changes(
+    async fn digest_changes(
         &self,
         status: &EtcdBackupScheduleStatus,
         store: Option<&BackupStore>,
@@ -291,6 +291,9 @@ impl ScheduleActions<'_> {
         let key = store
             .and_then(|store| conditions::get(&store.status.as_ref()?.conditions, DECRYPTABLE));
         key.map(|key| &key.reason).hash(&mut digest);
+        if let Some(store) = store {
+            self.read_keys(store).await.hash(&mut digest);
+        }
         digest.finish()
     }
 
@@ -395,6 +398,7 @@ fn expect(schedule: &EtcdBackupSchedule, status: &EtcdBackupScheduleStatus) -> E
         verify: of_check(spec.verify.as_ref(), &status.verify),
         drill: of_check(spec.drill.as_ref().map(|drill| &drill.check), &status.drill),
         keys_kept_elsewhere: Some(spec.keys_kept_elsewhere),
+        has_unrecorded_stop: super::hibernation::is_unstored(status),
         adopted: find_adopted(schedule),
         writer: Some(format!(
             "EtcdBackupSchedule {}/{}",

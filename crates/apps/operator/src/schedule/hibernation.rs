@@ -146,6 +146,11 @@ pub(super) fn is_asleep(status: &EtcdBackupScheduleStatus) -> bool {
     condition.is_some_and(|condition| [STORED, WAKING].contains(&condition.reason.as_str()))
 }
 
+/// Whether etcd is stopped, and may have writes that the store lacks.
+pub(super) fn is_unstored(status: &EtcdBackupScheduleStatus) -> bool {
+    conditions::get(&status.conditions, HIBERNATING).is_some_and(|found| found.reason == UNSTORED)
+}
+
 /// Scaling up and down again takes two generations.
 fn may_have_run(set: &StatefulSet, before: &Condition, seen: Option<i64>) -> bool {
     let is_recreated =
