@@ -153,7 +153,10 @@ pub(crate) fn judge_upload(
             "check the capture with `lifeboat history status`",
         ),
         // A backup has only the latest state.
-        _ => advise!("wait until a capture has stored them (`lifeboat history status`), and retry"),
+        _ if is_running => {
+            advise!("let the capture catch up (`lifeboat history status`), and retry")
+        }
+        _ => advise!("start the capture, let it catch up (`lifeboat history status`), and retry"),
     };
     Some(Notice::Loss(KnownLoss::new(text, remedy)))
 }

@@ -29,7 +29,7 @@ fn make_history_command(repo: &Repo, arguments: &[&str]) -> Command {
     repo.command(["history", "--cluster=prod"].iter().chain(arguments))
 }
 
-/// Records a base at revision 2, and revisions 3 to 6 in at least two segments, with a mark at 4.
+/// Records a base at revision 2, and revisions 3 to 6 in at least three segments, with a mark at 4.
 fn record_history() -> (Cluster, Repo) {
     let cluster = Cluster::builder(Etcd::V3_7).members(1).security(Security::Plain).start();
     let repo = make_repo(&cluster, "first");
@@ -43,6 +43,7 @@ fn record_history() -> (Cluster, Repo) {
     );
     wait_for_revision(&repo, 2);
     cluster.put("/a", "second");
+    wait_for_revision(&repo, 3);
     cluster.transact(&["put /b 1".into(), "put /c 2".into()]);
     wait_for_revision(&repo, 4);
     cluster.etcdctl(["del", "/a"]);
@@ -130,7 +131,9 @@ fn history_is_listed_and_exported_at_every_kind_of_point() {
     fs::remove_file(with_fourth.unwrap()).unwrap();
     observed(repo.command(["backup", "--cluster=prod"]).args(cluster.connection_flags())).ok();
     repo.run(["list"]).ok().stderr_has(&["has a hole between"]);
-    assert_eq!(list_revisions(&["/b"]), [6]);
+    let partial = repo.run(["log", "history", "-w", "json", "/b"]).code_is(6);
+    let changes = parse_lines(&partial.stderr_has(&["history is missing revision 4"]));
+    assert_eq!(Vec::from_iter(changes.iter().map(|change| &change["revision"])), [6]);
 }
 
 #[test]
