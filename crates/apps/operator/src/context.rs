@@ -188,7 +188,7 @@ impl OperatorContext {
         &self,
         namespace: &str,
         name: &str,
-    ) -> Result<Option<Arc<Secret>>, Failure> {
+    ) -> kube::Result<Option<Arc<Secret>>> {
         self.cache(namespace).secrets.get(&self.client, namespace, name).await
     }
 

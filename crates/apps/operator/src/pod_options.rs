@@ -36,8 +36,11 @@ async fn find_default_pull_secrets(
     let namespace = owner.namespace().unwrap_or_default();
     let mut found = Vec::new();
     for name in &context.settings.image_pull_secrets {
-        if context.find_secret(&namespace, name).await?.is_some() {
-            found.push(name.clone());
+        match context.find_secret(&namespace, name).await {
+            Ok(Some(_)) => found.push(name.clone()),
+            Ok(None) => {}
+            Err(kube::Error::Api(status)) if status.code == 403 => {}
+            Err(error) => return Err(error.into()),
         }
     }
     Ok(found)

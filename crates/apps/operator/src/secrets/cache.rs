@@ -3,7 +3,7 @@
 //! The watch delivers only metadata. While it does not work, as without the permission, every use
 //! reads the Secret.
 
-use crate::{decode::Decoded, failure::Failure};
+use crate::decode::Decoded;
 use futures::TryStreamExt;
 use k8s_openapi::api::core::v1::Secret;
 use kube::{
@@ -40,7 +40,7 @@ impl SecretCache {
         client: &Client,
         namespace: &str,
         name: &str,
-    ) -> Result<Option<Arc<Secret>>, Failure> {
+    ) -> kube::Result<Option<Arc<Secret>>> {
         let key = (namespace.to_owned(), name.to_owned());
         let entry = self.lock().as_mut().map(|entries| entries.entry(key).or_default().clone());
         let read = || async {
