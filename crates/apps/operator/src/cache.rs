@@ -224,6 +224,16 @@ impl ScopeCache {
         Ok(self.backups.find_listed(prefix).await?.into_iter().map(Arc::unwrap_or_clone).collect())
     }
 
+    /// The schedules in a namespace, or only those of one of its stores.
+    pub(crate) async fn schedules_in(
+        &self,
+        namespace: &str,
+        store: Option<&str>,
+    ) -> Result<Vec<Arc<EtcdBackupSchedule>>, Failure> {
+        let store = store.map(|name| format!("{name}/")).unwrap_or_default();
+        self.schedules.find_listed(&format!("{namespace}/{store}")).await
+    }
+
     pub(crate) fn find_store(&self, namespace: &str, name: &str) -> Option<Arc<BackupStore>> {
         self.stores.objects.get(&ObjectRef::new(name).within(namespace))
     }

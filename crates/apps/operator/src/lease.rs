@@ -158,8 +158,8 @@ impl LeaderLease {
         }
     }
 
-    /// Renews the Lease until another operator has it or it is deleted, and returns why. `show` is
-    /// told whether this operator is certain to be the leader.
+    /// Renews the Lease until another operator has it or it is deleted, and returns why. `show`
+    /// receives whether this operator is certain to be the leader.
     pub async fn renew_until_lost(&self, show: impl Fn(bool)) -> String {
         let mut deadline = Instant::now() + RENEW_WITHIN;
 

@@ -312,8 +312,8 @@ async fn list_named_clusters(
     objects: &[EtcdBackup],
 ) -> Result<BTreeSet<ClusterName>, Failure> {
     let namespace = store.namespace().unwrap_or_default();
-    let key = format!("{namespace}/{}/", store.name_any());
-    let schedules = context.cache(&namespace).schedules.find_listed(&key).await?;
+    let cache = context.cache(&namespace);
+    let schedules = cache.schedules_in(&namespace, Some(&store.name_any())).await?;
     let templates = schedules.iter().map(|schedule| &schedule.spec.template.spec);
     let specs = templates.chain(objects.iter().map(EtcdBackup::spec_in_force));
     Ok(specs.filter_map(|spec| spec.cluster.name.parse().ok()).collect())

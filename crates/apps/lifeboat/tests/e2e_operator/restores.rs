@@ -135,8 +135,7 @@ async fn an_etcd_with_users_and_tls_is_found_backed_up_encrypted_and_brought_bac
     assert!(made.uri.as_ref().unwrap().ends_with("db.zst.age"));
 
     cluster.etcdctl([&as_root[..], &["put", "later", "x"]].concat());
-    let member = &cluster.members()[0];
-    let (name, data) = (member.name().to_owned(), member.data_dir().to_owned());
+    let name = cluster.members()[0].name();
     let restore = json!({
         "source": { "backupName": "by-service" },
         "target": { "statefulSet": {
@@ -157,16 +156,7 @@ async fn an_etcd_with_users_and_tls_is_found_backed_up_encrypted_and_brought_bac
     let confirmed = Patch::Merge(json!({ "spec": { "confirm": "etcd" } }));
     let restores = world.all::<EtcdRestore>();
     restores.patch("back", &PatchParams::default(), &confirmed).await.unwrap();
-    run(&world, &job(&world, "probe").await, "/none", &data).await.ok();
-    wait_until_scaled(&world, 0).await;
-    cluster.stop(0);
-    remove_pod_of_set(&world).await;
-    run(&world, &job(&world, "build").await, "/data/etcd", &data).await.ok();
-    run(&world, &job(&world, "swap").await, "/data/etcd", &data).await.ok();
-    wait_until_scaled(&world, 1).await;
-    cluster.start(0);
-    make_pod_of_set(&world).await;
-    let back = wait_for_phase(&world, "back", RestorePhase::Succeeded).await.status.unwrap();
+    let back = carry_out(&world, &mut cluster, "back").await.status.unwrap();
     assert_eq!((back.revision, back.hash_kv.is_some()), (Some(Revision(revision)), true));
     let get = |key: &str| cluster.etcdctl([&as_root[..], &["get", key]].concat()).stdout;
     assert_eq!((get("later"), get("single/7")), (String::new(), "single/7\nvalue 7\n".to_owned()));

@@ -51,7 +51,15 @@ pub(super) async fn write(
     point: &StorePoint,
 ) -> Result<(), Failure> {
     let (repository, cluster) = open(context, restore, point).await?;
-    let noted = repository.note_restore(&cluster, find_key(restore), &run_id(restore)).await;
+    write_to(&repository, &cluster, restore).await
+}
+
+async fn write_to(
+    repository: &Repository,
+    cluster: &ClusterName,
+    restore: &EtcdRestore,
+) -> Result<(), Failure> {
+    let noted = repository.note_restore(cluster, find_key(restore), &run_id(restore)).await;
     noted.map_err(|error| Failure::caused_by(&error))
 }
 
@@ -89,7 +97,7 @@ pub(super) async fn check_first_run(
         ask(ConditionReason::AlreadyRestored, message)
     } else if runs.is_empty()
         && is_from_tool(restore)
-        && let Err(failure) = write(context, restore, point).await
+        && let Err(failure) = write_to(&repository, &cluster, restore).await
     {
         ask_unrecorded(&format!("it cannot be recorded: {}", failure.message))
     } else {

@@ -38,7 +38,7 @@ pub(super) async fn list_owners(
         |store: &str| cache.find_store(&namespace, store).map(|store| store.spec.url.clone());
     let is_own_store = |store: &str| find_url(store) == find_url(&own.store_name);
 
-    let schedules = cache.schedules.find_listed(&format!("{namespace}/")).await?;
+    let schedules = cache.schedules_in(&namespace, None).await?;
     let others = schedules.iter().filter(|other| {
         let spec = &other.spec.template.spec;
         spec.cluster.name == own.cluster.name

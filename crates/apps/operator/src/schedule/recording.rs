@@ -52,13 +52,14 @@ pub(super) async fn report_history(
             let capture = context.captures.find_status(&uid);
             let capture = capture.filter(|capture| capture.generation == generation)?;
             status.history = capture.recorded.map(describe_history).or(status.history.take());
-            match is_asleep(status) {
+            let recording = match is_asleep(status) {
                 true => {
                     let text = "etcd is stopped, and history resumes with it".to_owned();
-                    ((ConditionStatus::Unknown, HIBERNATING, text), capture.deployed)
+                    (ConditionStatus::Unknown, HIBERNATING, text)
                 }
-                false => (capture.recording, capture.deployed),
-            }
+                false => capture.recording,
+            };
+            (recording, capture.deployed)
         }
         Ok(None) => ((ConditionStatus::False, SUSPENDED, "spec.suspend is set".to_owned()), None),
         Err(failure) => ((ConditionStatus::False, failure.reason.as_str(), failure.text()), None),

@@ -41,8 +41,8 @@ impl RetentionRules {
         backup: &EtcdBackup,
     ) -> Result<Option<Self>, Failure> {
         let namespace = backup.namespace().unwrap_or_default();
-        let key = format!("{namespace}/{}/", backup.spec_in_force().store_name);
-        let schedules = context.cache(&namespace).schedules.find_listed(&key).await?;
+        let store = &backup.spec_in_force().store_name;
+        let schedules = context.cache(&namespace).schedules_in(&namespace, Some(store)).await?;
         let Some((schedule, rules)) = Self::choose_for(backup, &schedules) else { return Ok(None) };
         Ok(Some(Self { owners: Some(list_owners(context, schedule).await?), ..rules }))
     }
