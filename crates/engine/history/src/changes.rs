@@ -49,17 +49,16 @@ impl HistoryAccess {
                 page.has_more = true;
                 break;
             }
-            if step.last < unread {
-                page.warnings.push(format!(
-                    "history is missing {}",
-                    RevisionRange { after: step.last, last: unread }
-                ));
-            }
+            page.warnings.extend(report_gap(step.last, unread));
             let query = ChangeQuery { limit: query.limit - page.changes.len(), ..query.clone() };
             let older = self.read_step(timeline, step, query).await?;
             page.changes.extend(older.changes);
             page.warnings.extend(older.warnings);
             (page.has_more, unread) = (older.has_more, step.after);
+        }
+        // The segments before a gap may have no changes, and so no step.
+        if let Some(first) = timeline.segments.first().filter(|_| !page.has_more) {
+            page.warnings.extend(report_gap(first.name.revisions.after, unread));
         }
         Ok(page)
     }
@@ -102,6 +101,10 @@ impl HistoryAccess {
         }
         Ok(page)
     }
+}
+
+fn report_gap(after: Revision, last: Revision) -> Option<String> {
+    (after < last).then(|| format!("history is missing {}", RevisionRange { after, last }))
 }
 
 /// Cuts what is recorded up to `last` into ranges, the newest first. They begin small, as most pages lie in the last segment.

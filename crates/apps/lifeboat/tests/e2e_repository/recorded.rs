@@ -134,6 +134,14 @@ fn history_is_listed_and_exported_at_every_kind_of_point() {
     let partial = repo.run(["log", "history", "-w", "json", "/b"]).code_is(6);
     let changes = parse_lines(&partial.stderr_has(&["history is missing revision 4"]));
     assert_eq!(Vec::from_iter(changes.iter().map(|change| &change["revision"])), [6]);
+
+    // Now the gap directly follows the base.
+    for file in list_segments(&repo) {
+        if text(&file).contains("-00000000000000000003-") {
+            fs::remove_file(file).unwrap();
+        }
+    }
+    repo.run(["log", "history"]).code_is(6).stderr_has(&["history is missing revisions 3 to 4"]);
 }
 
 #[test]
