@@ -89,6 +89,29 @@ async fn manuals_disaster_recovery_finds_every_stored_write() {
 }
 
 #[tokio::test]
+async fn second_disaster_is_recovered_like_the_first() {
+    let mut world = World::ready().await;
+    let mut cluster = plain(Etcd::V3_6);
+    cluster.write_sample();
+    let mut operator = install(&world, &cluster).await;
+    for disaster in ["first", "second"] {
+        world.wait_for_schedule("prod", "Protected", "True").await;
+        world.wait_for_schedule("prod", "Recording", "Current").await;
+        record_value(&cluster, &operator, disaster).await;
+
+        world = lose_everything(world, operator, &mut cluster).await;
+        operator = install(&world, &cluster).await;
+        world.wait_for_schedule("prod", "RevisionFallen", "True").await;
+        let mut restore = find_manuals_restore(&world, &cluster);
+        restore["metadata"]["name"] = json!(disaster);
+        world.apply(&restore);
+        carry_out(&world, &mut cluster, disaster).await;
+        assert_eq!(cluster.etcdctl(["get", "key"]).stdout, format!("key\n{disaster}\n"));
+    }
+    world.wait_for_schedule("prod", "Protected", "True").await;
+}
+
+#[tokio::test]
 async fn latest_does_not_replace_a_stopped_member_that_has_unstored_writes() {
     let world = World::ready().await;
     let mut cluster = plain(Etcd::V3_6);
