@@ -41,51 +41,50 @@ initial_cluster=m1=$(peer_url 0),m2=$(peer_url 1),m3=$(peer_url 2)
 ETCDCTL_ENDPOINTS=$(client_url 0),$(client_url 1),$(client_url 2)
 export ETCDCTL_API=3 ETCDCTL_ENDPOINTS ETCDCTL_CACERT=$folder/ca.pem ETCDCTL_CERT=$folder/client.pem ETCDCTL_KEY=$folder/client-key.pem
 
-tell "1. Start a three-member cluster: $(etcd --version | head -n 1), TLS, client certificates."
-tell "   lifeboat reads the endpoints and certificates from etcdctl's environment variables:"
-env | grep '^ETCDCTL_' | sort
+tell "1. Start a three-member etcd $(etcd --version | sed -n '1s/.* //p') cluster with TLS, and write 121 keys."
 start_members data
-run lifeboat member list -w table
-
-tell "2. Write 121 keys, overwriting 100 of them and deleting some."
 write_data
+echo
+echo "lifeboat connects as etcdctl does, here with ETCDCTL_ENDPOINTS, ETCDCTL_CACERT, ETCDCTL_CERT and ETCDCTL_KEY."
 
-export LIFEBOAT_REPO=$folder/backups
-
-tell "3. Back up the running cluster to a repository (a directory here; object storage also works). Every backup is verified."
-run lifeboat backup --cluster demo
-run lifeboat list -w table
+tell "2. Back it up. The repository is a directory here; object storage also works."
+export LIFEBOAT_REPO=backups LIFEBOAT_CLUSTER=demo LIFEBOAT_SPOOL_DIR=$folder
+printf '\n$ export LIFEBOAT_REPO=backups LIFEBOAT_CLUSTER=demo\n'
+run lifeboat backup
 run lifeboat verify
-revision=$(lifeboat list -w json | grep -o '"revision":[0-9]*' | cut -d: -f2)
-expected=$(lifeboat list -w json | grep -o '"hash_kv":{"hash":[0-9]*' | cut -d: -f3)
 
-tell "4. Simulate a disaster: kill all three members and move their data aside."
+tell "3. Record every later change too, and write a key that no backup has."
+printf '\n$ lifeboat history capture --segment-age 1s &\n'
+setsid lifeboat history capture --segment-age 1s >capture.log 2>&1 </dev/null &
+echo $! >capture.pid
+until_recorded
+late="written after the backup"
+run etcdctl put /late "$late"
+until_recorded
+revision=$(etcdctl get /late -w fields | sed -n 's/^"ModRevision" : //p')
+expected=$(hash_of_all --rev "$revision")
+
+tell "4. Disaster: all three members are killed, and their data is deleted."
 stop_everything
-run mv data data.lost
+run rm -r data
 
-tell "5. A dry run shows the selected backup, its age and the data loss:"
-run lifeboat restore --dry-run
-
-tell "   Restore all members offline, in one pass. Member names and URLs come from the backup."
-tell "   (By default, the revision is bumped above any that clients have seen. This demo keeps it unchanged so
-   that the hashes can be compared.)"
-run lifeboat restore --all-members data --bump-revision 0
+tell "5. Restore all members, with the backup and the history after it."
+echo "Normally the revision is raised above any that clients have seen. Here it is kept, to compare the hashes."
+# Without endpoints, the restore does not ask the dead cluster what it would undo.
+ETCDCTL_ENDPOINTS='' run lifeboat restore latest --all-members data --bump-revision 0
 
 tell "6. Start the members on the restored data."
 start_members data
-run lifeboat member list -w table
-run lifeboat endpoint health --cluster
-run lifeboat endpoint hashkv --cluster --rev "$revision" -w json
-run etcdctl get /greeting
+run lifeboat endpoint health
+run etcdctl get /late --print-value-only
+[ "$(etcdctl get /late --print-value-only)" = "$late" ] || { echo "The last write is missing." >&2; exit 1; }
+[ "$(hash_of_all --rev "$revision")" = "$expected" ] || { echo "The members' HashKV differs from that before the disaster." >&2; exit 1; }
 
-tell "7. Verify the restore: the backup's HashKV at revision $revision is $expected. All members report:"
-hash=$(hash_of_all --rev "$revision")
-echo "$hash"
-[ "$hash" = "$expected" ] || { echo "The members' HashKV differs from the backup's." >&2; exit 1; }
-tell "The cluster is restored and matches the backup."
+tell "The last write is back, and all members have the same HashKV as before the disaster: $expected."
 [ "$keep" = yes ] || echo "To see one command recover all hosts over SSH, run: ./demo recover"
 
 if [ "$keep" = yes ]; then
+  LIFEBOAT_REPO=$folder/backups
   write_environment LIFEBOAT_REPO
   tell "The cluster is still running. To connect:  . $folder/environment; lifeboat endpoint status -w table"
   keep_running "$(cat ./*.pid | tr '\n' ' ')"

@@ -11,19 +11,6 @@ start_etcd() {
   pids+=($!)
 }
 
-# until_recorded: waits until the repository has all that etcd has now. An API server keeps writing, so
-# history may skip that exact revision.
-until_recorded() {
-  local revision latest='"latest":\{"revision":([0-9]+)'
-  revision=$(etcdctl get / -w json | grep -o '"revision":[0-9]*' | cut -d: -f2)
-  for _ in $(seq 900); do
-    if [[ $(lifeboat history status -w json 2>status.log) =~ $latest ]] && ((BASH_REMATCH[1] >= revision)); then return; fi
-    sleep 0.2
-  done
-  echo "timed out waiting for history to reach revision $revision" >&2
-  return 1
-}
-
 start_capture() {
   printf '\n$ lifeboat history capture --segment-age 1s &\n'
   setsid lifeboat history capture --segment-age 1s >capture.log 2>&1 </dev/null &
