@@ -1,10 +1,9 @@
 //! `lifeboat backup`, `list`, `show`, `verify`, `prune`, `keep`, `copy`, `rekey`, `export`, `history` and `restore`: the repository.
 
 mod adopt;
-mod args;
+
 mod backup;
-#[cfg(feature = "operator")]
-mod backup_store;
+
 mod confirm;
 mod copy;
 mod encoding;
@@ -14,6 +13,8 @@ mod history;
 mod keep;
 mod known;
 mod list;
+mod named;
+mod period;
 mod policy;
 mod prune;
 mod rekey;
@@ -21,12 +22,7 @@ mod restore;
 mod show;
 mod verify;
 
-pub(crate) use args::{
-    ChosenRepository, IdentityArgs, RepositoryArgs, find_settings_file, join_names, load_settings,
-    one_cluster, open_configured, place, read_cluster_setting, report_waiting,
-    require_cluster_name, setting, spool_dir,
-};
-pub(crate) use backup::{BackupArgs, connect_as_configured, find_configured_cluster};
+pub(crate) use backup::BackupArgs;
 pub(crate) use confirm::ConfirmArgs;
 pub(crate) use copy::CopyArgs;
 pub(crate) use events::Show;

@@ -1,26 +1,27 @@
 //! The command line.
 
+mod parse;
+
 use crate::{
     backups,
-    cobra_arguments::rewrite_arguments,
     commands::SnapshotCommand,
-    connection::{ConnectionArgs, choose_etcd_version, choose_format},
-    context::{CommandContext, InvokedAs},
-    etcd_version::{EtcdVersion, find_version_flag},
-    exit_codes::{ExitCodes, etcd_code_of_usage},
-    help::{self, ETCD_COMMANDS},
+    context::{
+        CommandContext, CommandLine, InvokedAs, Variables,
+        connection::{ConnectionArgs, choose_etcd_version, choose_format},
+    },
+    etcd_version::EtcdVersion,
+    exit_codes::ExitCodes,
+    help::ETCD_COMMANDS,
     live, manuals, member_data,
     output::{self, Format, Style},
     quiet,
-    real_tool::{describe_stand_in, exec_real_tool, find_real_tool},
+    real_tool::describe_stand_in,
     recover::RecoverCommand,
     report::Failure,
     serve, warnings,
 };
-use clap::{
-    Arg, Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum,
-    error::{ContextKind, ContextValue, ErrorKind},
-};
+use clap::{Arg, Args, CommandFactory, Parser, Subcommand, ValueEnum};
+use parse::{Parsed, parse_or_exit};
 use std::{path::PathBuf, process::ExitCode};
 
 const HEADING: &str = "Output";
@@ -70,6 +71,10 @@ pub(crate) struct Cli {
     /// before it changes anything. --yes does not accept a loss.
     #[arg(long, global = true, hide = true)]
     accept_loss: bool,
+
+    /// Skip the confirmation prompt, if the command has one
+    #[arg(long = "yes", short = 'y', id = "yes", global = true, hide = true)]
+    _yes: bool,
 
     /// Accepted for etcdctl compatibility; see `member list`
     #[arg(long, global = true, hide = true)]
@@ -125,7 +130,7 @@ pub(crate) enum Command {
     Serve(serve::ServeArgs),
     #[command(subcommand)]
     Config(serve::ConfigCommand),
-    Completions(manuals::CompletionsArgs),
+    Completions(crate::completion::CompletionsArgs),
     ManPages(manuals::ManPagesArgs),
     /// Print Lifeboat's version
     Version,
@@ -281,137 +286,108 @@ impl Cli {
         })
     }
 
-    /// Parses the process's arguments. Ends the program if they are wrong or ask for help.
-    pub(crate) fn parse_or_exit(invoked_as: InvokedAs) -> Self {
-        // In etcd's tools a flag may be given twice, and the last one counts.
-        let mut commands = help::lay_out(Self::build_commands())
-            .args_override_self(invoked_as == InvokedAs::EtcdTool);
-        let line = rewrite_arguments(&commands, read_arguments());
-        let parsed = commands.try_get_matches_from_mut(line.arguments);
-        let parsed = parsed.inspect(|matches| {
-            crate::report::record_flags(&commands, matches);
-            crate::selection::record(&commands, matches);
-            if let Err(failure) = crate::default_config::select(&commands, matches) {
-                stderr_text!("{}", failure.render());
-                std::process::exit(failure.exit.code().into());
-            }
-        });
-        let parsed = parsed.and_then(|matches| Self::from_arg_matches(&matches));
-        parsed.map_err(|error| error.format(&mut commands)).unwrap_or_else(|mut error| {
-            remove_hidden_suggestions(&mut error, &commands);
-            if invoked_as == InvokedAs::EtcdTool {
-                pass_on_if_foreign(&error, line.has_own_command);
-                if error.kind() == ErrorKind::DisplayVersion {
-                    let printed = print_version(invoked_as, find_release());
-                    std::process::exit(
-                        printed.map_or_else(|failure| failure.exit.code().into(), |()| 0),
-                    );
-                }
-            }
-            let exit_code = exit_code_of_usage(invoked_as, &error);
-            // A key begins with dashes, so clap takes it for a flag, and its message would repeat the key.
-            if userfile::holds_key(&error.to_string()) {
-                stderr_line!("error: expected a file path, but the argument is a key");
-                stderr_line!("help: save the key to a file and pass its path");
-                std::process::exit(exit_code);
-            }
-            if has_stray_password(&error) {
-                stderr_line!("error: unexpected argument after the user name");
-                stderr_line!("help: pass --user NAME:PASSWORD, or set LIFEBOAT_USER to that");
-                std::process::exit(exit_code);
-            }
-            // A failure to print leaves nothing better to do than to end.
-            let _ = error.print();
-            if invoked_as == InvokedAs::EtcdTool && error.kind() == ErrorKind::InvalidSubcommand {
-                stderr_line!("help: {}", describe_stand_in());
-            }
-            std::process::exit(exit_code)
-        })
+    /// How results are printed.
+    fn choose_style(&self) -> Result<Style, Failure> {
+        let format = choose_format(self.format_flag())?;
+        Ok(Style { format, release: choose_etcd_version(self.etcd_version)?, hex: self.hex })
     }
 
-    /// Runs the command, and reports a failure.
-    pub(crate) fn run(mut self, invoked_as: InvokedAs) -> ExitCode {
-        if self.json {
-            self.write_out = Some(Format::Json);
-        }
-        let style = choose_format(self.write_out).and_then(|format| {
-            Ok(Style { format, release: choose_etcd_version(self.etcd_version)?, hex: self.hex })
-        });
-        let codes = match &style {
-            Ok(style) => self.command.exit_codes(invoked_as, style.release),
-            Err(_) => ExitCodes::Lifeboat,
-        };
-        crate::loss::record_policy(self.accept_loss);
-        let restores_point = self.command.restores_point();
-        let is_server = self.command.runs_until_stopped();
-        let outcome = style.and_then(|style| match self.quiet {
-            true => self.run_quietly(invoked_as, style),
-            false => self.run_command(invoked_as, style),
-        });
-        let outcome = outcome.map_err(|failure| match restores_point {
-            true => crate::line_prompt::restart_with_choice(failure, read_arguments()),
-            false => failure,
-        });
-        match outcome {
-            Ok(()) if warnings::has_warned() && !is_server => codes.of_warning(),
-            Ok(()) => ExitCode::SUCCESS,
-            Err(failure) => {
-                codes.report(&crate::loss::restart_if_accepted(failure, read_arguments()))
-            }
-        }
+    fn format_flag(&self) -> Option<Format> {
+        self.write_out.or(self.json.then_some(Format::Json))
     }
 
-    fn run_quietly(self, invoked_as: InvokedAs, style: Style) -> Result<(), Failure> {
+    fn resolve_context(
+        &self,
+        line: &CommandLine<'_>,
+        invoked_as: InvokedAs,
+        variables: Variables,
+    ) -> Result<CommandContext, Failure> {
+        let style = self.choose_style()?;
+        let context = CommandContext::resolve(line, self.connection.clone(), variables)?;
+        let has_format_flag = self.format_flag().is_some();
+        Ok(CommandContext { invoked_as, format: style.format, has_format_flag, style, ..context })
+    }
+}
+
+/// Runs the process's command, and reports a failure.
+pub(crate) fn run(invoked_as: InvokedAs) -> ExitCode {
+    let variables = Variables::of_process();
+    let Parsed { cli, commands, matches, arguments } = parse_or_exit(invoked_as, &variables);
+    let line = CommandLine::of(&commands, &matches);
+    crate::report::record_flags(&line);
+    crate::selection::record(&line, &variables);
+    crate::loss::record_policy(cli.accept_loss);
+    let context = match cli.resolve_context(&line, invoked_as, variables) {
+        Ok(context) => context,
+        Err(failure) => return ExitCodes::Lifeboat.report(&failure),
+    };
+    let codes = cli.command.exit_codes(invoked_as, context.style.release);
+    let restores_point = cli.command.restores_point();
+    let is_server = cli.command.runs_until_stopped();
+    let outcome = match cli.quiet {
+        true => cli.command.run_quietly(&context),
+        false => cli.command.run(&context),
+    };
+    let outcome = outcome.map_err(|failure| match restores_point {
+        true => crate::line_prompt::restart_with_choice(failure, arguments.clone()),
+        false => failure,
+    });
+    match outcome {
+        Ok(()) if warnings::has_warned() && !is_server => codes.of_warning(),
+        Ok(()) => ExitCode::SUCCESS,
+        Err(failure) => codes.report(&crate::loss::restart_if_accepted(failure, arguments)),
+    }
+}
+
+impl Command {
+    fn run_quietly(self, context: &CommandContext) -> Result<(), Failure> {
         quiet::silence_progress();
-        if self.write_out.is_some() || !self.command.only_reports() {
-            return self.run_command(invoked_as, style);
+        if context.has_format_flag || !self.only_reports() {
+            return self.run(context);
         }
-        let (outcome, report) = quiet::capture_report(|| self.run_command(invoked_as, style));
+        let (outcome, report) = quiet::capture_report(|| self.run(context));
         // The report says which backups are concerned. If it cannot be printed, the first failure is the one that counts.
         outcome.inspect_err(|_| drop(output::print_result(&report)))
     }
 
-    fn run_command(self, invoked_as: InvokedAs, style: Style) -> Result<(), Failure> {
-        let (format, connection) = (style.format, self.connection);
-        let has_format_flag = self.write_out.is_some();
-        let context = CommandContext { invoked_as, format, has_format_flag, style, connection };
-        match self.command {
-            Command::Snapshot(command) => command.run(&context),
-            Command::Member(command) => command.run(&context),
-            Command::Endpoint(command) => command.run(&context),
-            Command::ClusterHealth(args) => args.run(&context),
-            Command::Init(args) => args.run(&context),
-            Command::Backup(args) => args.run(&context),
-            Command::List(args) => args.run(&context),
-            Command::Show(args) => args.run(&context),
-            Command::Verify(args) => args.run(&context),
-            Command::Drill(args) => args.run(&context),
-            Command::Doctor(args) => args.run(&context),
-            Command::Undelete(args) => args.run(&context),
-            Command::Undo(args) => args.run(&context),
-            Command::Restore(args) => args.run(&context),
-            Command::History(command) => command.run(&context),
-            Command::Repair(args) => args.run(&context),
-            Command::Log(args) => args.run(&context),
-            Command::Inspect(command) => command.run(&context),
-            Command::Kubectl(args) => args.run(),
-            Command::Diff(args) => args.run(&context),
-            Command::Export(args) => args.run(&context),
-            Command::Prune(args) => args.run(&context),
-            Command::Confirm(args) => args.run(&context),
-            Command::Keep(args) => args.run(&context),
-            Command::Copy(args) => args.run(&context),
-            Command::Rekey(args) => args.run(&context),
-            Command::Recover(command) => command.run(&context),
-            Command::Status(args) => args.run(&context),
-            Command::Console(args) => args.run(&context),
-            Command::Serve(args) => args.run(),
-            Command::Config(command) => command.run(&context),
-            Command::Completions(args) => args.run(Self::build_commands()),
-            Command::ManPages(args) => args.run(Self::build_commands()),
-            Command::Version => print_version(invoked_as, style.release),
+    fn run(self, context: &CommandContext) -> Result<(), Failure> {
+        match self {
+            Self::Snapshot(command) => command.run(context),
+            Self::Member(command) => command.run(context),
+            Self::Endpoint(command) => command.run(context),
+            Self::ClusterHealth(args) => args.run(context),
+            Self::Init(args) => args.run(context),
+            Self::Backup(args) => args.run(context),
+            Self::List(args) => args.run(context),
+            Self::Show(args) => args.run(context),
+            Self::Verify(args) => args.run(context),
+            Self::Drill(args) => args.run(context),
+            Self::Doctor(args) => args.run(context),
+            Self::Undelete(args) => args.run(context),
+            Self::Undo(args) => args.run(context),
+            Self::Restore(args) => args.run(context),
+            Self::History(command) => command.run(context),
+            Self::Repair(args) => args.run(context),
+            Self::Log(args) => args.run(context),
+            Self::Inspect(command) => command.run(context),
+            Self::Kubectl(args) => args.run(context),
+            Self::Diff(args) => args.run(context),
+            Self::Export(args) => args.run(context),
+            Self::Prune(args) => args.run(context),
+            Self::Confirm(args) => args.run(context),
+            Self::Keep(args) => args.run(context),
+            Self::Copy(args) => args.run(context),
+            Self::Rekey(args) => args.run(context),
+            Self::Recover(command) => command.run(context),
+            Self::Status(args) => args.run(context),
+            Self::Console(args) => args.run(context),
+            Self::Serve(args) => args.run(context),
+            Self::Config(command) => command.run(context),
+            Self::Completions(args) => args.run(),
+            Self::ManPages(args) => args.run(Cli::build_commands()),
+            Self::Version => print_version(context.invoked_as, context.style.release),
             #[cfg(feature = "operator")]
-            Command::Kubernetes(command) => command.run(),
+            Self::Kubernetes(command) => command.run(context),
         }
     }
 }
@@ -433,206 +409,5 @@ fn print_version(invoked_as: InvokedAs, release: Option<EtcdVersion>) -> Result<
     Ok(())
 }
 
-/// Whether the error would repeat the last word of `--user NAME PASSWORD`.
-fn has_stray_password(error: &clap::Error) -> bool {
-    let Some(ContextValue::String(stray)) = error.get(ContextKind::InvalidArg) else {
-        return false;
-    };
-    let follows_user = |words: &[std::ffi::OsString]| words[0] == "--user" && words[2] == **stray;
-    !stray.starts_with('-') && read_arguments().windows(3).any(follows_user)
-}
-
-/// clap suggests similar commands even if they are hidden.
-fn remove_hidden_suggestions(error: &mut clap::Error, commands: &clap::Command) {
-    fn is_hidden(parent: &clap::Command, name: &str) -> bool {
-        parent.get_subcommands().any(|command| {
-            command.is_hide_set() && command.get_name() == name || is_hidden(command, name)
-        })
-    }
-    let kind = ContextKind::SuggestedSubcommand;
-    let Some(ContextValue::Strings(mut names)) = error.get(kind).cloned() else { return };
-    names.retain(|name| !is_hidden(commands, name));
-    match names.is_empty() {
-        true => error.remove(kind),
-        false => error.insert(kind, ContextValue::Strings(names)),
-    };
-}
-
-/// Hands the process over to etcd's own tool if there is one, and the line has a command or a flag that Lifeboat lacks.
-fn pass_on_if_foreign(error: &clap::Error, has_own_command: bool) {
-    let is_foreign = match error.kind() {
-        ErrorKind::InvalidSubcommand | ErrorKind::UnknownArgument => true,
-        ErrorKind::InvalidValue => !has_own_command,
-        _ => false,
-    };
-    let Some(tool) = is_foreign.then(find_real_tool).flatten() else { return };
-    if has_own_command {
-        // The user counts on Lifeboat's checks here.
-        stderr_line!(
-            "note: lifeboat does not support one of these arguments, so {} runs the command",
-            tool.display()
-        );
-    }
-    let failure = exec_real_tool(&tool);
-    stderr_text!("{}", failure.render());
-    std::process::exit(failure.exit.code().into());
-}
-
-/// A recovery sheet with Windows line endings appends a carriage return to its last argument.
-fn read_arguments() -> Vec<std::ffi::OsString> {
-    let mut arguments: Vec<_> = std::env::args_os().collect();
-    let last = arguments.last().and_then(|it| Some(it.to_str()?.strip_suffix('\r')?.to_owned()));
-    if let Some(last) = last.filter(|_| arguments.iter().any(|it| it == "--sheet")) {
-        arguments.pop();
-        arguments.extend((!last.is_empty()).then(|| last.into()));
-    }
-    arguments
-}
-
-/// The etcd release that is selected for a command line that was not parsed to its end.
-fn find_release() -> Option<EtcdVersion> {
-    let arguments = std::env::args_os().filter_map(|argument| argument.into_string().ok());
-    let arguments: Vec<String> = arguments.collect();
-    find_version_flag(&arguments).or_else(|| choose_etcd_version(None).ok().flatten())
-}
-
-/// The exit code for a command line that is wrong, or asks for help.
-fn exit_code_of_usage(invoked_as: InvokedAs, error: &clap::Error) -> i32 {
-    match invoked_as == InvokedAs::EtcdTool && find_release().is_some() {
-        true => etcd_code_of_usage(error).into(),
-        false => error.exit_code(),
-    }
-}
-
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn collect_leaves(
-        command: &clap::Command,
-        path: &str,
-        found: &mut Vec<(String, clap::Command)>,
-    ) {
-        for below in command.get_subcommands().filter(|below| below.get_name() != "help") {
-            let path = format!("{path} {}", below.get_name()).trim_start().to_owned();
-            match below.has_subcommands() {
-                true => collect_leaves(below, &path, found),
-                false => found.push((path, below.clone())),
-            }
-        }
-    }
-
-    /// Every command that can be run, with the flags that it inherits.
-    fn runnable_commands() -> Vec<(String, clap::Command)> {
-        let mut commands = Cli::build_commands();
-        commands.build();
-        let mut found = Vec::new();
-        collect_leaves(&commands, "", &mut found);
-        found
-    }
-
-    #[test]
-    fn help_speaks_of_the_connection_only_where_there_is_one() {
-        let connected: Vec<_> = runnable_commands()
-            .into_iter()
-            .filter(|(_, command)| {
-                !command.is_hide_set()
-                    && command.clone().render_long_help().to_string().contains("--cacert")
-            })
-            .map(|(path, _)| path)
-            .collect();
-        let expected = [
-            "snapshot save",
-            "member list",
-            "endpoint status",
-            "endpoint health",
-            "endpoint hashkv",
-            "cluster-health",
-            "init",
-            "backup",
-            "doctor",
-            "undelete",
-            "history capture",
-            "diff",
-            "confirm",
-            "recover plan",
-            "recover replace",
-        ];
-        assert_eq!(connected, expected);
-    }
-
-    #[test]
-    fn help_speaks_of_releases_only_where_etcds_tools_have_the_command() {
-        for (path, command) in runnable_commands() {
-            let help = command.clone().render_long_help().to_string();
-            let of_etcd = ETCD_COMMANDS.iter().any(|name| path.starts_with(name));
-            assert_eq!(help.contains("--etcd-version"), of_etcd, "{path}");
-        }
-    }
-
-    #[test]
-    fn the_man_page_of_every_flag_names_both_of_its_variables() {
-        let command = Cli::command();
-        let connection = ConnectionArgs::augment_args(clap::Command::new("connection"));
-        let of_connection = connection.get_arguments().filter(|flag| !flag.is_hide_set());
-        let of_results = ["write_out", "etcd_version"];
-        let of_results =
-            command.get_arguments().filter(|flag| of_results.contains(&flag.get_id().as_str()));
-        let mut flags = 0;
-        for flag in of_connection.chain(of_results) {
-            let name = flag.get_id().as_str().to_uppercase();
-            let help = flag.get_long_help().unwrap().to_string();
-            assert!(help.contains(&format!("[env: LIFEBOAT_{name}, ETCDCTL_{name}]")), "{help}");
-            flags += 1;
-        }
-        assert_eq!(flags, 17);
-    }
-
-    #[test]
-    fn etcds_exit_codes_are_only_for_who_names_a_release_of_its_tool() {
-        let health = Command::ClusterHealth(live::ClusterHealthArgs {});
-        let codes = |invoked_as, release| health.exit_codes(invoked_as, release);
-        assert_eq!(codes(InvokedAs::Lifeboat, Some(EtcdVersion::V3_6)), ExitCodes::Lifeboat);
-        assert_eq!(codes(InvokedAs::EtcdTool, None), ExitCodes::Lifeboat);
-        let named = codes(InvokedAs::EtcdTool, Some(EtcdVersion::V3_4));
-        assert_eq!(named, ExitCodes::ClusterHealth);
-    }
-
-    #[test]
-    fn flags_of_the_connection_are_taken_by_any_command_at_any_place() {
-        for line in [
-            ["lifeboat", "--endpoints", "a:1", "list"],
-            ["lifeboat", "list", "--endpoints", "a:1"],
-            ["lifeboat", "backup", "--endpoints", "a:1"],
-        ] {
-            let matches = Cli::build_commands().try_get_matches_from(line).unwrap();
-            let cli = Cli::from_arg_matches(&matches).unwrap();
-            assert!(cli.connection.names_endpoints(), "{line:?}");
-        }
-        let line = ["etcdctl", "snapshot", "status", "x.db", "--cacert", "ca", "-w", "json"];
-        let matches = Cli::build_commands().try_get_matches_from(line).unwrap();
-        assert_eq!(Cli::from_arg_matches(&matches).unwrap().write_out, Some(Format::Json));
-    }
-
-    #[test]
-    fn renamed_flags_are_accepted_under_both_names_and_shown_under_the_new_one() {
-        for (command, old, new) in [
-            ("prune", "--began-anew=newest", "--first-after-reset=newest"),
-            ("recover run c.yaml", "--patience=5s", "--retry-for=5s"),
-            ("recover run c.yaml", "--even-though-healthy", "--allow-healthy"),
-            ("recover replace c.yaml m3", "--even-though-healthy", "--allow-healthy"),
-            ("recover plan c.yaml", "--ask", "--query-etcd"),
-            ("recover plan c.yaml", "--no-visit", "--no-ssh"),
-        ] {
-            let parse = |flag| {
-                let line = format!("lifeboat {command} {flag}");
-                format!("{:?}", Cli::try_parse_from(line.split(' ')).unwrap().command)
-            };
-            assert_eq!(parse(old), parse(new));
-            let line = format!("lifeboat {command} --help");
-            let help = Cli::try_parse_from(line.split(' ')).unwrap_err().to_string();
-            let is_shown = |flag: &str| help.contains(flag.split('=').next().unwrap());
-            assert!(is_shown(new) && !is_shown(old), "{help}");
-        }
-    }
-}
+mod tests;

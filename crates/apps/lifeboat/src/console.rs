@@ -1,10 +1,8 @@
 //! `console`: the read-only web UI.
 
+use crate::context::flags;
 use crate::{
-    backups::{
-        IdentityArgs, RepositoryArgs, find_settings_file, load_settings, setting, spool_dir,
-    },
-    context::{CommandContext, block_on},
+    context::{CommandContext, Keys, block_on},
     encryption_at_rest::EncryptionArgs,
     interrupt::Interrupt,
     output::{Format, print_result, to_json_line},
@@ -35,6 +33,7 @@ const HEADING: &str = "Server";
 ///   lifeboat console --repo s3://backups/etcd --identity key.txt
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
+#[command(args(flags::repository()), args(flags::keys()))]
 pub(crate) struct ConsoleArgs {
     /// Show the values of Secrets
     #[arg(long)]
@@ -50,12 +49,6 @@ pub(crate) struct ConsoleArgs {
     /// Temporary directory [default: $TMPDIR] [env: LIFEBOAT_SPOOL_DIR]
     #[arg(long, value_name = "DIR")]
     spool_dir: Option<PathBuf>,
-
-    #[command(flatten)]
-    repository: RepositoryArgs,
-
-    #[command(flatten)]
-    identities: IdentityArgs,
 
     /// Listen address; requires TLS unless it is loopback [default: 127.0.0.1:7780, or a free port]
     #[arg(long, value_name = "IP:PORT", value_parser = parse_address, help_heading = HEADING)]
@@ -98,8 +91,8 @@ impl ConsoleArgs {
         }
         let keyring = self.encryption.load()?.zip(self.encryption.encryption_config.as_deref());
         let options = ConsoleOptions {
-            repositories: self.select_repositories().await?,
-            spool_dir: spool_dir(self.spool_dir.as_ref(), &self.repository)?,
+            repositories: select_repositories(context).await?,
+            spool_dir: context.spool_dir(self.spool_dir.as_ref())?,
             shares_spool: false,
             keyring: keyring.map(|(keyring, path)| (keyring, to_absolute(path).into())),
             etcd_prefix: self.etcd_prefix.clone(),
@@ -108,7 +101,7 @@ impl ConsoleArgs {
         };
         let interrupt = Interrupt::watch()?;
         let mut server = ConsoleServer::start(&settings, options).await.map_err(explain)?;
-        let url = if is_output_in_journal() {
+        let url = if is_output_in_journal(context) {
             if let Some(path) = server.store_token()? {
                 stderr_line!("the console is running; its token is in {}", path.display());
             }
@@ -124,71 +117,65 @@ impl ConsoleArgs {
         interrupt.wait().await;
         Ok(())
     }
+}
 
-    /// The repositories that `status` would check, each with its identities.
-    async fn select_repositories(&self) -> Result<Vec<ConsoleRepository>, Failure> {
-        let given = self.identities.read()?;
-        let settings = load_settings(self.repository.config.as_deref())?;
-        let mut repositories = Vec::new();
-        for source in select_sources(&self.repository, &self.identities)? {
-            let section = settings.as_ref().and_then(|it| it.repository(source.name()));
-            let file = section.and(find_settings_file(self.repository.config.as_deref()));
-            let (id, repo) = if let Some(section) = section {
-                (section.name.clone(), section.name.clone())
-            } else {
-                // A mistyped location is reported now, and not in the browser.
-                self.repository.open().await?;
-                ("repo".to_owned(), self.describe_location())
-            };
-            let selection = self
-                .select_keys()
-                .with("repo", [repo])
-                .with("config", file.as_deref().map(to_absolute));
-            let identities = match section.filter(|_| given.is_empty()) {
-                Some(section) => settings::read_identities(section).unwrap_or_else(|error| {
-                    warning!("repository {id} has no identity: {}", one_line(&error));
-                    Identities::none()
-                }),
-                None if given.is_empty()
-                    && self.describe_location().starts_with(BACKUP_STORE_SCHEME) =>
-                {
-                    let place = self.repository.place()?;
-                    place.configured_identities(&self.identities).unwrap_or_else(|failure| {
-                        failure.warn();
-                        Identities::none()
-                    })
-                }
-                None => given.clone(),
-            };
-            let source = source.with_identities(&identities);
-            repositories.push(ConsoleRepository { id, source, identities, selection });
-        }
-        Ok(repositories)
-    }
-
-    /// The value of `--repo`, in a form that works in another shell and directory.
-    fn describe_location(&self) -> String {
-        let repo = setting(self.repository.repo.as_deref(), "LIFEBOAT_REPO").unwrap_or_default();
-        if repo.contains("://") { remove_credentials(&repo) } else { to_absolute(repo.as_ref()) }
-    }
-
-    fn select_keys(&self) -> Selection {
-        let IdentityArgs { identities, passphrase_file, .. } = &self.identities;
-        let files = |given: &[PathBuf], variable| {
-            let variable = setting(None, variable).filter(|_| given.is_empty()).map(PathBuf::from);
-            Vec::from_iter(given.iter().chain(&variable).map(|file| to_absolute(file)))
+/// The repositories that `status` would check, each with its identities.
+async fn select_repositories(context: &CommandContext) -> Result<Vec<ConsoleRepository>, Failure> {
+    let given = context.keys.read()?;
+    let settings = context.config.settings()?;
+    let mut repositories = Vec::new();
+    for source in select_sources(context)? {
+        let section = settings.and_then(|it| it.repository(source.name()));
+        let file = section.and(context.config.file());
+        let (id, repo) = if let Some(section) = section {
+            (section.name.clone(), section.name.clone())
+        } else {
+            // A mistyped location is reported now, and not in the browser.
+            context.repository()?.open().await?;
+            ("repo".to_owned(), describe_location(context))
         };
-        Selection::default()
-            .with("identity", files(identities, "LIFEBOAT_IDENTITY"))
-            .with("passphrase-file", files(passphrase_file.as_slice(), "LIFEBOAT_PASSPHRASE_FILE"))
+        let selection =
+            select_keys(&context.keys).with("repo", [repo]).with("config", file.map(to_absolute));
+        let identities = match section.filter(|_| given.is_empty()) {
+            Some(section) => settings::read_identities(section).unwrap_or_else(|error| {
+                warning!("repository {id} has no identity: {}", one_line(&error));
+                Identities::none()
+            }),
+            None if given.is_empty()
+                && describe_location(context).starts_with(BACKUP_STORE_SCHEME) =>
+            {
+                let place = context.repository()?;
+                place.configured_identities().unwrap_or_else(|failure| {
+                    failure.warn();
+                    Identities::none()
+                })
+            }
+            None => given.clone(),
+        };
+        let source = source.with_identities(&identities);
+        repositories.push(ConsoleRepository { id, source, identities, selection });
     }
+    Ok(repositories)
+}
+
+/// The value of `--repo`, in a form that works in another shell and directory.
+fn describe_location(context: &CommandContext) -> String {
+    let repo = context.repos.first().cloned().unwrap_or_default();
+    if repo.contains("://") { remove_credentials(&repo) } else { to_absolute(repo.as_ref()) }
+}
+
+fn select_keys(keys: &Keys) -> Selection {
+    let absolute = |files: &[PathBuf]| Vec::from_iter(files.iter().map(|file| to_absolute(file)));
+    Selection::default()
+        .with("identity", absolute(keys.files.all()))
+        .with("passphrase-file", absolute(keys.passphrase_file.all()))
 }
 
 /// systemd sets `JOURNAL_STREAM` to the device and inode of a service's connection to the journal.
-fn is_output_in_journal() -> bool {
+fn is_output_in_journal(context: &CommandContext) -> bool {
     let output = rustix::fs::fstat(std::io::stdout());
     let stream = output.map(|output| format!("{}:{}", output.st_dev, output.st_ino));
-    stream.is_ok_and(|stream| std::env::var("JOURNAL_STREAM") == Ok(stream))
+    stream.is_ok_and(|stream| context.variables.text("JOURNAL_STREAM") == Some(stream))
 }
 
 /// The default address, or a free port if `serve` or another console has that.

@@ -7,8 +7,9 @@ mod render;
 
 pub(crate) use render::render_finding;
 
+use crate::context::flags;
 use crate::{
-    backups::{RepositoryArgs, connect_as_configured},
+    colour::Tone,
     context::{CommandContext, block_on},
     output::{self, Format},
     report::{Exit, Failure},
@@ -20,7 +21,7 @@ use data_dir::StoppedMember;
 use doctor::{BackupFacts, Diagnosis, Examination, ExamineError, Finding, Invocation, Scope};
 use fix::FixOutcome;
 use hosts::{discover::LastSeen, quote, spec::ClusterSpec};
-use repository::ClusterName;
+
 use std::{os::unix::ffi::OsStrExt, path::PathBuf, pin::pin, time::Duration};
 
 /// How long a member may take to serve a request, unless `--command-timeout` is set.
@@ -48,6 +49,7 @@ const ETCDCTL_VARIABLES: [&str; 6] = [
 ///   lifeboat doctor prod.yaml
 #[derive(Debug, Default, clap::Args)]
 #[command(verbatim_doc_comment)]
+#[command(args(flags::repository()), arg(flags::cluster()))]
 pub(crate) struct DoctorArgs {
     /// Data directory or cluster file [default: the etcd of this host]
     #[arg(value_name = "DIR|CLUSTER.yaml")]
@@ -62,16 +64,12 @@ pub(crate) struct DoctorArgs {
     dry_run: bool,
 
     /// Skip the confirmation prompt
-    #[arg(long, requires = "fix")]
+    #[arg(long, short = 'y', requires = "fix")]
     yes: bool,
 
     /// Do not take a backup before the fixes
     #[arg(long, requires = "fix")]
     no_backup: bool,
-
-    /// Cluster name in the repository or the config file [env: LIFEBOAT_CLUSTER]
-    #[arg(long, value_name = "NAME")]
-    cluster: Option<ClusterName>,
 
     /// WAL directory of that data directory [default: DIR/member/wal]
     #[arg(long, value_name = "DIR", requires = "target")]
@@ -84,9 +82,6 @@ pub(crate) struct DoctorArgs {
     /// Answer a JSON request from stdin (internal)
     #[arg(long, hide = true, exclusive = true)]
     answer: bool,
-
-    #[command(flatten)]
-    repository: RepositoryArgs,
 }
 
 /// The JSON result.
@@ -142,22 +137,17 @@ impl DoctorArgs {
         command: String,
     ) -> Result<Doctor<'a>, Failure> {
         let scope = self.choose_scope(context)?;
-        let mut backups = Backups::find(&self.repository, self.cluster.as_ref(), &scope);
+        let mut backups = Backups::find(context, &scope);
         let dir = self.target.as_ref().filter(|it| it.is_dir());
-        let is_other_etcd = dir.is_some_and(|it| {
-            crate::other_etcd::is_other_etcd(it, &self.repository, self.cluster.as_ref())
-        });
+        let is_other_etcd = dir.is_some_and(|it| crate::other_etcd::is_other_etcd(context, it));
         if is_other_etcd {
             backups = Ok(None);
         }
         // What a flag names must exist, or a fix could change another cluster than the one meant.
-        if self.cluster.is_some()
-            || self.repository.repo.is_some()
-            || self.repository.config.is_some()
-        {
+        if context.has_selection_flag() {
             backups = Ok(backups?);
         }
-        if let (Some(cluster), Ok(None)) = (&self.cluster, &backups) {
+        if let (Some(cluster), Ok(None)) = (context.clusters.flags().first(), &backups) {
             let message = format!("--cluster {cluster} needs a config file or a repository");
             return Err(Failure::new(
                 Exit::Usage,
@@ -177,7 +167,7 @@ impl DoctorArgs {
                 _ => found.map(|backups| backups.cluster.to_string()),
             },
             program: std::env::current_exe().ok(),
-            selection: self.select(found, &scope),
+            selection: select_for_cures(context, found, &scope),
             has_repository: found.is_some(),
             is_other_etcd,
             configured: found
@@ -185,28 +175,16 @@ impl DoctorArgs {
                 .map(|it| (it.endpoints.clone(), it.local_data_dir().map(Into::into))),
             etcdctl_variables: ETCDCTL_VARIABLES
                 .into_iter()
-                .filter(|name| std::env::var_os(name).is_some())
+                .filter(|name| context.variables.is_defined(name))
                 .collect(),
             patience: context.connection.given_command_timeout()?.unwrap_or(PATIENCE),
         };
         let mut doctor = Doctor { args: self, context, scope, backups, invocation };
-        if self.cluster.is_some() && matches!(doctor.scope, Scope::ThisHost { .. }) {
+        if context.clusters.has_flag() && matches!(doctor.scope, Scope::ThisHost { .. }) {
             doctor.use_configured_endpoints(true)?;
         }
         doctor.use_configured_login();
         Ok(doctor)
-    }
-
-    /// What the cures select. A cluster file has its own repository and name.
-    fn select(&self, backups: Option<&Backups>, scope: &Scope) -> Selection {
-        let has_file = matches!(scope, Scope::Hosts { .. });
-        let renamed = self.cluster.iter().filter(|_| has_file).map(ClusterName::as_str);
-        let own = backups.map(Backups::selection).unwrap_or_default().or(&selection());
-        // Each cure that needs a connection has that of its own member.
-        let connection = ["endpoints", "cacert", "cert", "key", "wal-dir"].into_iter();
-        connection
-            .fold(own, |own, flag| own.with(flag, None::<&str>))
-            .with("backup-cluster", renamed)
     }
 
     fn choose_scope(&self, context: &CommandContext) -> Result<Scope, Failure> {
@@ -242,32 +220,43 @@ impl DoctorArgs {
     }
 }
 
+/// What the cures select. A cluster file has its own repository and name.
+fn select_for_cures(
+    context: &CommandContext,
+    backups: Option<&Backups>,
+    scope: &Scope,
+) -> Selection {
+    let has_file = matches!(scope, Scope::Hosts { .. });
+    let renamed = context.clusters.flags().iter().filter(|_| has_file);
+    let own = backups.map(Backups::selection).unwrap_or_default().or(&selection());
+    // Each cure that needs a connection has that of its own member.
+    let connection = ["endpoints", "cacert", "cert", "key", "wal-dir"].into_iter();
+    connection.fold(own, |own, flag| own.with(flag, None::<&str>)).with("backup-cluster", renamed)
+}
+
 /// Prints doctor's cure for this host, after `recover` has refused. The refusal keeps its
 /// own hint if doctor finds no fault.
 pub(crate) fn refer_to_cure(
     failure: Failure,
+    other_hint: Option<&str>,
     context: &CommandContext,
-    repository: &RepositoryArgs,
-    cluster: Option<ClusterName>,
 ) -> Failure {
     info_line!("looking for a cure that works on this host");
-    let Some(diagnosis) = diagnose(context, repository, cluster, None) else { return failure };
+    let Some(diagnosis) = diagnose(context, None) else { return failure };
     let Some(fault) = diagnosis.faults().next() else { return failure };
-    print_cure(failure, &diagnosis, fault)
+    print_cure(failure, other_hint, &diagnosis, fault)
 }
 
 /// Doctor's diagnosis for another command: of this host, or else only of a member's files.
 pub(crate) fn diagnose(
     context: &CommandContext,
-    repository: &RepositoryArgs,
-    cluster: Option<ClusterName>,
+
     files: Option<&StoppedMember>,
 ) -> Option<Diagnosis> {
     let args = DoctorArgs {
         target: files.map(|files| files.data_dir.clone()),
         wal_dir: files.and_then(|files| files.wal_dir.clone()),
-        repository: repository.clone(),
-        cluster,
+
         ..DoctorArgs::default()
     };
     let command = Verb::Doctor.with(args.target.iter().map(|dir| dir.as_os_str().as_bytes()));
@@ -276,14 +265,17 @@ pub(crate) fn diagnose(
     Some(diagnosis)
 }
 
-/// Prints the fault with its cure, and makes that the hint of another command's refusal.
-pub(crate) fn print_cure(failure: Failure, diagnosis: &Diagnosis, fault: &Finding) -> Failure {
+/// Prints the fault with its cure, and makes that the hint of another command's refusal. The
+/// refusal's own hint could contradict the cure, so only `other_hint` follows it.
+pub(crate) fn print_cure(
+    failure: Failure,
+    other_hint: Option<&str>,
+    diagnosis: &Diagnosis,
+    fault: &Finding,
+) -> Failure {
     stderr_line!("\n{}{}", render_finding(fault), render::render_ruled_out(diagnosis));
     let help = "follow the steps above; `lifeboat doctor` prints them with all other findings";
-    // The first line of the refusal's own hint is about its cause, such as the SSH user.
-    let own = failure.help.iter().filter_map(|own| own.lines().next());
-    let own = own.filter(|own| !own.contains("`lifeboat "));
-    let help = Vec::from_iter([help].into_iter().chain(own)).join("\nhelp: ");
+    let help = Vec::from_iter([help].into_iter().chain(other_hint)).join("\nhelp: ");
     Failure { help: Some(help), ..failure }
 }
 
@@ -304,7 +296,7 @@ impl Doctor<'_> {
     async fn run(&mut self) -> Result<Outcome, Failure> {
         let (examination, diagnosis) = self.examine_cluster().await?;
         let fix = async {
-            self.print(&render::render(&diagnosis, &self.invocation.command))?;
+            self.print_diagnosis(&diagnosis)?;
             let fix =
                 if self.args.fix { Some(self.fix(&examination, &diagnosis).await) } else { None };
             Ok::<_, Failure>(fix)
@@ -317,7 +309,8 @@ impl Doctor<'_> {
         }
         let (examination, diagnosis) = self.examine().await?;
         examination.close().await;
-        self.print(&format!("\n{}", render::render(&diagnosis, &self.invocation.command)))?;
+        self.print("\n")?;
+        self.print_diagnosis(&diagnosis)?;
         Ok(Outcome { diagnosis, fix })
     }
 
@@ -339,7 +332,7 @@ impl Doctor<'_> {
         let Some(cluster) = self.backups.iter().flatten().find_map(Backups::settings) else {
             return Ok(false);
         };
-        let (connector, endpoints) = connect_as_configured(cluster)?;
+        let (connector, endpoints) = self.context.connect_as_configured(cluster)?;
         let options = connector.options().clone();
         // An application that embeds etcd is not found while it is stopped, but its data is.
         let has_container = self.invocation.last_seen.container.is_some();
@@ -359,11 +352,11 @@ impl Doctor<'_> {
             let backups = match &self.backups {
                 Ok(Some(backups)) => backups,
                 Ok(None) => return Ok(None),
-                Err(failure) => return Err(describe(failure)),
+                Err(failure) => return Err(failure.describe()),
             };
             let read = tokio::time::timeout(self.invocation.patience, backups.read_status()).await;
             let report = read.map_err(|_| "the repository did not respond in time")?;
-            let report = report.map_err(|failure| describe(&failure))?;
+            let report = report.map_err(|failure| failure.describe())?;
             Ok(Some(BackupFacts { report, is_configured: backups.is_configured() }))
         };
         let examine = async {
@@ -382,19 +375,23 @@ impl Doctor<'_> {
         Ok((examination, diagnosis))
     }
 
+    fn print_diagnosis(&self, diagnosis: &Diagnosis) -> Result<(), Failure> {
+        if self.context.format == Format::Json {
+            return Ok(());
+        }
+        let tone = match diagnosis.faults().next() {
+            Some(_) => Tone::Bad,
+            None if diagnosis.needs_attention() || !diagnosis.complete => Tone::Attention,
+            None => Tone::Good,
+        };
+        let details = render::render_details(diagnosis, &self.invocation.command);
+        output::print_verdict(tone, &render::render_verdict(diagnosis), &details)
+    }
+
     /// Prints text, unless the result is JSON.
     fn print(&self, text: &str) -> Result<(), Failure> {
         if self.context.format == Format::Json { Ok(()) } else { output::print_result(text) }
     }
-}
-
-fn one_line(failure: &Failure) -> String {
-    etcd_live::one_line(&*failure.error).replace("\ncaused by", "")
-}
-
-fn describe(failure: &Failure) -> String {
-    let help = failure.help.iter().map(|help| format!("; {help}"));
-    one_line(failure).replace("\n  ", " ") + &help.collect::<String>()
 }
 
 fn answer() -> Result<(), Failure> {
@@ -418,7 +415,7 @@ fn repeat_command() -> String {
         let mut value =
             || value.map(str::to_owned).or_else(|| arguments.next()).unwrap_or_default();
         match flag {
-            "--fix" | "--yes" | "--no-backup" | "--dry-run" | "-n" | "--json" | "-q"
+            "--fix" | "--yes" | "-y" | "--no-backup" | "--dry-run" | "-n" | "--json" | "-q"
             | "--quiet" => {}
             "--password" | "-w" | "--write-out" => drop(value()),
             "--user" => {

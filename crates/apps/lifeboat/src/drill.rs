@@ -1,7 +1,8 @@
 //! `drill`: restores a point, starts a real etcd on it, and prints the report.
 
+use crate::context::flags;
 use crate::{
-    backups::{IdentityArgs, RepositoryArgs, load_settings, one_cluster, spool_dir},
+    colour::Tone,
     context::{CommandContext, block_on},
     interrupt::Interrupt,
     output::{self, Format},
@@ -13,7 +14,7 @@ use codec::Identities;
 use drill::{ApiServerOptions, Drill, DrillOutcome, DrillTarget, RECOVERY_STEPS};
 use hosts::discover::{has_container_engine, visit_this_host};
 use repository::{
-    ClusterName, Repository,
+    Repository,
     drills::{DrillId, DrillReport, DrillStep},
 };
 use serde::Serialize;
@@ -31,14 +32,15 @@ use std::{path::PathBuf, sync::Arc};
 ///       --identity identity.txt
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
+#[command(args(flags::repository()), arg(flags::cluster()), args(flags::keys()))]
 pub(crate) struct DrillArgs {
+    /// Backup name or a prefix of it, a pin, a mark, or any point of --at
+    #[arg(value_name = "BACKUP", value_parser = parse_target, conflicts_with = "at")]
+    backup: Option<DrillTarget>,
+
     /// Point to test: latest, random, revision:N, time:TIME, mark:NAME or a backup name
     #[arg(long, value_name = "POINT", default_value = "latest", value_parser = parse_target)]
     at: DrillTarget,
-
-    /// Cluster name, if the repository has several [env: LIFEBOAT_CLUSTER]
-    #[arg(long, value_name = "NAME")]
-    cluster: Option<ClusterName>,
 
     /// etcd binary of the cluster's minor version [default: search this host]
     #[arg(long, value_name = "BINARY")]
@@ -63,12 +65,6 @@ pub(crate) struct DrillArgs {
     /// Run as the service's best-effort drill does (internal, for `init`)
     #[arg(long, hide = true)]
     best_effort: bool,
-
-    #[command(flatten)]
-    identities: IdentityArgs,
-
-    #[command(flatten)]
-    repository: RepositoryArgs,
 }
 
 #[derive(Serialize)]
@@ -84,13 +80,13 @@ fn parse_target(text: &str) -> Result<DrillTarget, units::InvalidPoint> {
 
 impl DrillArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
-        let place = self.repository.place()?;
-        let config = load_settings(self.repository.config.as_deref())?;
-        let scratch_parent = spool_dir(self.spool_dir.as_ref(), &self.repository)?;
-        let keys = place.tag_keys(&self.identities)?;
-        let (store, identity_args) = (place.store.clone(), self.identities);
+        let place = context.repository()?;
+        let config = context.config.settings()?;
+        let scratch_parent = context.spool_dir(self.spool_dir.as_ref())?;
+        let keys = place.tag_keys()?;
+        let store = place.store.clone();
         let load_identities = move || {
-            place.configured_identities(&identity_args).unwrap_or_else(|failure| {
+            place.configured_identities().unwrap_or_else(|failure| {
                 failure.warn();
                 Identities::none()
             })
@@ -106,8 +102,8 @@ impl DrillArgs {
         };
         let outcome = block_on(async {
             let repository = Repository::open(store).await?.with_keys(&keys);
-            let cluster = one_cluster(&repository, self.cluster.as_ref()).await?;
-            let configured = config.as_ref().and_then(|config| config.cluster(&cluster));
+            let cluster = context.select_cluster(&repository).await?;
+            let configured = config.and_then(|config| config.cluster(&cluster));
             let copy = match configured.filter(|_| self.etcd.is_none() && !self.best_effort) {
                 Some(cluster) => copy_container_etcd(cluster, &scratch_parent).await,
                 None => None,
@@ -121,7 +117,7 @@ impl DrillArgs {
                 keys_kept_elsewhere: configured.map(|it| it.keys_kept_elsewhere),
                 cluster,
                 repository,
-                target: self.at,
+                target: self.backup.unwrap_or(self.at),
                 identities: Arc::new(move || Identities::clone(&identities)),
                 scratch_parent,
                 reserve_backup_space: self.best_effort,
@@ -172,10 +168,15 @@ fn print_outcome(context: &CommandContext, outcome: DrillOutcome) -> Result<(), 
         let reason = etcd_live::one_line(error);
         warning!("the report was not stored, so `lifeboat status` omits it: {reason}");
     }
-    output::print_result(&match context.format {
-        Format::Json => output::to_json_line(&DrillJson { name, report: &report }),
-        _ => render_report(&report, name),
-    })?;
+    match context.format {
+        Format::Json => {
+            output::print_result(&output::to_json_line(&DrillJson { name, report: &report }))?;
+        }
+        _ => {
+            let tone = Tone::of_verdict(report.failure.is_none());
+            output::print_verdict(tone, &render_verdict(&report), &render_details(&report, name))?;
+        }
+    }
     let Some(error) = error else { return Ok(()) };
     let details = error.private_detail().into_iter().flat_map(str::lines);
     let message = details.fold(error.to_string(), |text, line| text + "\ncaused by: " + line);
@@ -183,14 +184,18 @@ fn print_outcome(context: &CommandContext, outcome: DrillOutcome) -> Result<(), 
     Err(Failure { exit: Exit::from(error.kind()), error: message.into(), help })
 }
 
-fn render_report(report: &DrillReport, name: Option<DrillId>) -> String {
+fn render_verdict(report: &DrillReport) -> String {
     let verdict = match (&report.failure, report.warnings.len()) {
         (Some(failure), _) => format!("failed: {}", failure.cause.summary()),
         (None, 0) => "passed".to_owned(),
         (None, 1) => "passed with 1 warning".to_owned(),
         (None, warnings) => format!("passed with {warnings} warnings"),
     };
-    let mut text = format!("Drill of {} {verdict}\n", report.cluster);
+    format!("Drill of {} {verdict}", report.cluster)
+}
+
+fn render_details(report: &DrillReport, name: Option<DrillId>) -> String {
+    let mut text = "\n".to_owned();
     if let Some(point) = &report.point {
         text += &format!(
             "Point: {}, revision {} of {:.0}, from backup {}{}\n",

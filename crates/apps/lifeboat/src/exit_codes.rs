@@ -12,7 +12,7 @@
 //! ```
 
 use crate::{
-    connection::HalfIdentity,
+    context::connection::HalfIdentity,
     live::{UnansweredEndpoints, is_refused_login},
     report::{Exit, Failure},
 };
@@ -47,7 +47,7 @@ pub(crate) enum ExitCodes {
 impl ExitCodes {
     /// Prints why the command failed, and returns its exit code.
     pub(crate) fn report(self, failure: &Failure) -> ExitCode {
-        stderr_text!("{}", failure.render());
+        failure.print();
         ExitCode::from(self.code_of(failure))
     }
 

@@ -1,13 +1,16 @@
 //! The layout of `--help`: an overview of one screen, and one entry per flag.
 //!
-//! The texts are the doc comments of the argument structs. `-h` and `--help` both print a flag's
-//! first paragraph; any further paragraphs appear in the man pages, which are generated from the
+//! The texts are the doc comments of the argument structs. `-h` has a command's summary, its example
+//! and the flags that most users need. `--help` prints every flag's first paragraph; any further paragraphs appear in the man pages, which are generated from the
 //! commands without this layout.
+
+mod brief;
 
 use clap::{
     Arg, Command,
     builder::{Resettable::Reset, styling::Style},
 };
+use std::ffi::OsString;
 
 /// The commands that the overview describes, by task. All others are listed by name.
 const TASKS: [(&str, &[&str]); 4] = [
@@ -37,10 +40,28 @@ Also accepted, as in etcdctl: --keepalive-time, --keepalive-timeout,
 --discovery-srv-name, --insecure-discovery. Every connection flag can be set as
 LIFEBOAT_<FLAG> or ETCDCTL_<FLAG>, such as ETCDCTL_CACERT.";
 
+/// Which help a command prints.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum HelpLength {
+    Brief,
+    Full,
+}
+
+impl HelpLength {
+    /// clap's own distinction would also switch `--help` to three or more lines per flag.
+    pub(crate) fn of(arguments: &[OsString]) -> Self {
+        if arguments.iter().any(|argument| argument == "-h") { Self::Brief } else { Self::Full }
+    }
+}
+
 /// Applies the layout to the root command and all below it.
-pub(crate) fn lay_out(root: Command) -> Command {
+pub(crate) fn lay_out(root: Command, length: HelpLength) -> Command {
     let overview = render_overview(&root);
-    root.help_template(overview).mut_args(shorten_flag).mut_subcommands(lay_out_command)
+    let root = root.help_template(overview).mut_args(shorten_flag);
+    match length {
+        HelpLength::Brief => brief::lay_out(root),
+        HelpLength::Full => root.mut_subcommands(lay_out_command),
+    }
 }
 
 fn render_overview(root: &Command) -> String {
@@ -62,7 +83,7 @@ fn render_overview(root: &Command) -> String {
     text + &render_names(header, "As in etcdctl and etcdutl", &familiar)
         + &render_names(header, "Others", &others)
         + &render_names(header, "Global flags", &["--json", "-w FORMAT", "--quiet", "--version"])
-        + "Run `lifeboat COMMAND --help` for a command's flags and an example."
+        + "Run `lifeboat COMMAND -h` for an example, or with --help for all flags."
 }
 
 fn render_names(header: &Style, title: &str, names: &[&str]) -> String {
@@ -126,7 +147,7 @@ mod tests {
 
     fn help_of(path: &str) -> String {
         let line = ["lifeboat"].into_iter().chain(path.split_whitespace()).chain(["--help"]);
-        let commands = lay_out(Cli::build_commands()).term_width(100);
+        let commands = lay_out(Cli::build_commands(), HelpLength::Full).term_width(100);
         commands.try_get_matches_from(line).unwrap_err().to_string()
     }
 
@@ -169,6 +190,19 @@ mod tests {
             assert!(help.starts_with(&description) && help.lines().count() <= 90, "{help}");
             let connects = help.contains("      --endpoints <");
             assert_eq!(help.contains(CONNECTION_FOOTER), connects, "{help}");
+        }
+    }
+
+    #[test]
+    fn brief_help_fits_a_screen_and_has_an_example() {
+        for (path, description) in descriptions(&Cli::build_commands(), "") {
+            let line = ["lifeboat"].into_iter().chain(path.split_whitespace()).chain(["-h"]);
+            let commands = lay_out(Cli::build_commands(), HelpLength::Brief).term_width(80);
+            let help = commands.try_get_matches_from(line).unwrap_err().to_string();
+            assert!(help.lines().count() <= 24, "{help}");
+            assert!(help.lines().all(|line| line.chars().count() <= 80), "{help}");
+            let (_, example) = description.split_once("\nExample:\n").unwrap();
+            assert!(help.contains(example) && help.contains("--help"), "{help}");
         }
     }
 

@@ -4,9 +4,9 @@ mod import;
 mod writer_key;
 
 use crate::{
-    backups::{PolicyArgs, report_waiting, setting},
+    backups::PolicyArgs,
     confirm::confirm,
-    context::{CommandContext, block_on},
+    context::{CommandContext, Config, block_on, flags, report_waiting},
     interrupt::Interrupt,
     output::{self, Format},
     report::{Exit, Failure},
@@ -15,7 +15,7 @@ use advice::FailureKind;
 use codec::{Recipients, TagKeys};
 use import::ImportSummary;
 use repository::ClusterName;
-use settings::{DEFAULT_FILE, Settings};
+use settings::Settings;
 use setup::{Change, FirstDrill, KEY_FILE, PolicyRequest, SHEET_FILE, SetupPlan, SetupRequest};
 use status::{StatusOptions, StatusSource, format_recovery_time, read_status};
 use std::{
@@ -46,25 +46,8 @@ use std::{
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 #[command(mut_arg("keep_history", |arg| arg.help("Keep every revision of history for SPAN [default: 7d]")))]
+#[command(args(selection_flags()))]
 pub(crate) struct InitArgs {
-    /// Repository: a directory or a URL [env: LIFEBOAT_REPO]
-    ///
-    /// Store credentials from the environment or from ~/.aws are passed on to the service. sudo
-    /// drops them, so export them in a root shell (`sudo -s`).
-    #[arg(long, value_name = "DIR|URL")]
-    repo: Option<String>,
-
-    /// Cluster name in the repository [default: detected] [env: LIFEBOAT_CLUSTER]
-    ///
-    /// The default is the name of this cluster's existing backups, or else `kubernetes`, `etcd` or
-    /// the distribution's name.
-    #[arg(long, value_name = "NAME")]
-    cluster: Option<ClusterName>,
-
-    /// Use this private key (age) instead of creating one [env: LIFEBOAT_IDENTITY]
-    #[arg(long, value_name = "FILE")]
-    identity: Option<PathBuf>,
-
     /// Encrypt to this public key (age1…) and keep no private key on the host; repeatable
     ///
     /// Scheduled verification then checks the stored checksums, but cannot decrypt the backups.
@@ -108,6 +91,32 @@ pub(crate) struct InitArgs {
     retention: PolicyArgs,
 }
 
+fn selection_flags() -> [clap::Arg; 3] {
+    let repo = flags::repo()
+        .value_name("DIR|URL")
+        .help("Repository: a directory or a URL [env: LIFEBOAT_REPO]");
+    let cluster = flags::cluster()
+        .help("Cluster name in the repository [default: detected] [env: LIFEBOAT_CLUSTER]");
+    let [identity, ..] = flags::keys();
+    let help = "Use this private key (age) instead of creating one [env: LIFEBOAT_IDENTITY]";
+    [
+        flags::with_details(
+            repo,
+            "Store credentials from the environment or from ~/.aws are passed on to the service. sudo \
+             drops them, so export them in a root shell (`sudo -s`).",
+        ),
+        flags::with_details(
+            cluster,
+            "The default is the name of this cluster's existing backups, or else `kubernetes`, `etcd` \
+             or the distribution's name.",
+        ),
+        identity
+            .action(clap::ArgAction::Set)
+            .help(help)
+            .long_help(clap::builder::Resettable::Reset),
+    ]
+}
+
 #[derive(serde::Serialize)]
 struct InitJson<'a> {
     cluster: &'a ClusterName,
@@ -126,7 +135,7 @@ struct InitJson<'a> {
 impl InitArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
         if self.print_writer_key {
-            return writer_key::print(self.find_identity(), self.cluster.as_ref());
+            return writer_key::print(context);
         }
         let request = self.to_request(context)?;
         let mut plan = block_on(async { Ok(SetupPlan::new(&request).await?) })?;
@@ -190,10 +199,6 @@ impl InitArgs {
         imported.map_or(Ok(()), ImportSummary::finish)
     }
 
-    fn find_identity(&self) -> Option<PathBuf> {
-        self.identity.clone().or_else(|| setting(None, "LIFEBOAT_IDENTITY").map(PathBuf::from))
-    }
-
     fn to_request(&self, context: &CommandContext) -> Result<SetupRequest, Failure> {
         let mut recipients = Recipients::none();
         for key in &self.recipients {
@@ -201,14 +206,14 @@ impl InitArgs {
         }
         let variables = ["LIFEBOAT_ENDPOINTS", "ETCDCTL_ENDPOINTS"];
         let has_endpoints = context.connection.names_endpoints()
-            || variables.iter().any(|name| setting(None, name).is_some());
-        let cluster = setting(self.cluster.as_ref().map(ClusterName::as_str), "LIFEBOAT_CLUSTER");
+            || variables.iter().any(|name| context.variables.get(name).is_some());
+
         let writer_keys = self.writer_key.as_deref().map(TagKeys::read_file).transpose()?;
         Ok(SetupRequest {
-            repository: setting(self.repo.as_deref(), "LIFEBOAT_REPO"),
-            cluster: cluster.map(|name| name.parse()).transpose()?,
+            repository: context.repos.first().cloned(),
+            cluster: context.named_cluster()?,
             recipients,
-            identity: self.find_identity().filter(|_| writer_keys.is_none()),
+            identity: context.keys.files.first().cloned().filter(|_| writer_keys.is_none()),
             writer_keys,
             endpoints: if has_endpoints { context.connection.endpoints()? } else { Vec::new() },
             connection: context.connection.connect_options()?,
@@ -321,9 +326,10 @@ fn run_first_drill(plan: &SetupPlan) -> FirstDrill {
 
 /// A working service is not enough: the repository may have problems from before the setup.
 fn report_protection(cluster: &ClusterName) -> Result<(), Failure> {
-    let settings = Settings::load(Path::new(DEFAULT_FILE))?;
+    let config = Config::reread_default();
+    let settings = config.default_settings()?;
     let sources = (settings.repositories.iter())
-        .map(|repository| StatusSource::configured(&settings, repository, report_waiting()));
+        .map(|repository| StatusSource::configured(settings, repository, report_waiting()));
     let options = StatusOptions { clusters: vec![cluster.clone()], stale_after: None };
     let report = block_on(async { Ok(read_status(sources.collect(), &options).await) })?;
     if report.protected {

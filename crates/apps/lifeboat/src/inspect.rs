@@ -45,7 +45,7 @@ impl InspectCommand {
             Self::Versions(args) => args.run(context),
             Self::Deleted(args) => args.run(context),
             Self::Size(args) => args.run(context),
-            Self::Dump(args) => args.run(),
+            Self::Dump(args) => args.run(context),
             Self::Serve(args) => args.run(context),
         }
     }

@@ -1,6 +1,10 @@
 //! Ctrl-C, SIGTERM and SIGHUP (a session that was dropped): a command that writes stops at the next safe point and removes what it began.
 
 use crate::{context::block_on, report::Failure};
+use signal_hook::{
+    consts::{SIGHUP, SIGINT, SIGTERM},
+    iterator::Signals,
+};
 use std::{
     io,
     sync::{
@@ -8,11 +12,7 @@ use std::{
         atomic::{AtomicBool, Ordering},
     },
 };
-use tokio::{
-    runtime,
-    signal::unix::{SignalKind, signal},
-    sync::Notify,
-};
+use tokio::sync::Notify;
 
 /// Whether the user wants the command to stop.
 #[derive(Clone, Debug, Default)]
@@ -26,28 +26,16 @@ impl Interrupt {
     /// does.
     pub(crate) fn watch() -> io::Result<Self> {
         let this = Self::default();
-        let runtime = runtime::Builder::new_current_thread().enable_io().build()?;
-        let entered = runtime.enter();
-        let mut ctrl_c = signal(SignalKind::interrupt())?;
-        let mut term = signal(SignalKind::terminate())?;
-        let mut hangup = signal(SignalKind::hangup())?;
-        drop(entered);
+        let mut signals = Signals::new([SIGINT, SIGTERM, SIGHUP])?;
         let watched = this.clone();
+        // A thread of its own, because the runtime may be blocked when the second signal comes.
         std::thread::spawn(move || {
-            runtime.block_on(async {
-                for number in 0.. {
-                    tokio::select! {
-                        _ = ctrl_c.recv() => {}
-                        _ = term.recv() => {}
-                        _ = hangup.recv() => {}
-                    }
-                    if number > 0 {
-                        std::process::exit(crate::report::Exit::Interrupted.code().into());
-                    }
-                    watched.requested.store(true, Ordering::Relaxed);
-                    watched.notify.notify_one();
+            for _ in signals.forever() {
+                if watched.requested.swap(true, Ordering::Relaxed) {
+                    std::process::exit(crate::report::Exit::Interrupted.code().into());
                 }
-            });
+                watched.notify.notify_one();
+            }
         });
         Ok(this)
     }

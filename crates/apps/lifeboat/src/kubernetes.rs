@@ -18,9 +18,9 @@ pub(crate) enum KubernetesCommand {
 }
 
 impl KubernetesCommand {
-    pub(crate) fn run(self) -> Result<(), Failure> {
+    pub(crate) fn run(self, context: &crate::context::CommandContext) -> Result<(), Failure> {
         match self {
-            Self::Operator(args) => args.run(),
+            Self::Operator(args) => args.run(context),
             Self::BackupJob(args) => args.run(),
             Self::CaptureJob(args) => args.run(),
             Self::CheckJob(args) => args.run(),

@@ -33,15 +33,17 @@ macro_rules! warning {
 mod backups;
 mod cli;
 mod cobra_arguments;
+mod colour;
 mod commands;
+mod completion;
 mod confirm;
-mod connection;
+
 mod console;
 mod context;
 mod control_characters;
 #[cfg(feature = "operator")]
 mod crds;
-mod default_config;
+
 mod doctor;
 mod drill;
 mod encryption_at_rest;
@@ -58,6 +60,7 @@ mod live;
 mod loss;
 mod manuals;
 mod member_data;
+mod operand;
 #[cfg(feature = "operator")]
 mod operator;
 mod other_etcd;
@@ -92,8 +95,11 @@ fn main() -> ExitCode {
     if program == data_dir::READER_NAME {
         return data_dir::run_reader().report();
     }
+    if completion::respond() {
+        return ExitCode::SUCCESS;
+    }
     let invoked_as = InvokedAs::from_program(Path::new(&program));
-    let code = cli::Cli::parse_or_exit(invoked_as).run(invoked_as);
+    let code = cli::run(invoked_as);
     userfile::command::end_user_commands();
     code
 }

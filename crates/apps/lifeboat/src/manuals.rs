@@ -1,52 +1,11 @@
-//! `completions` and `man-pages`: the command line, described for shells and for `man`.
+//! `man-pages`: the command line, described for `man`.
 
-use crate::{
-    output,
-    report::{Exit, Failure},
-};
-use clap::{Command, builder::Resettable::Reset};
+use crate::report::{Exit, Failure};
+use clap::Command;
 use std::{
     fs, io,
     path::{Path, PathBuf},
 };
-
-/// Print a shell completion script
-///
-/// The deb and rpm packages already install it.
-///
-/// Example:
-///   lifeboat completions bash > /etc/bash_completion.d/lifeboat
-#[derive(Debug, clap::Args)]
-#[command(verbatim_doc_comment)]
-pub(crate) struct CompletionsArgs {
-    /// Target shell
-    #[arg(value_enum)]
-    shell: clap_complete::Shell,
-}
-
-impl CompletionsArgs {
-    pub(crate) fn run(self, mut commands: Command) -> Result<(), Failure> {
-        commands.build();
-        let mut script = Vec::new();
-        clap_complete::generate(self.shell, &mut copy_visible(&commands), "lifeboat", &mut script);
-        output::print_result(&String::from_utf8_lossy(&script))
-    }
-}
-
-/// Copies a command that is built, without what its help hides: the generator would offer that, too. Rules between flags
-/// are dropped, as they may name a hidden one.
-fn copy_visible(command: &Command) -> Command {
-    let flags = command.get_arguments().filter(|flag| !flag.is_hide_set());
-    let below = command.get_subcommands().filter(|below| !below.is_hide_set());
-    Command::new(&*command.get_name().to_owned().leak())
-        .about(command.get_about().cloned().unwrap_or_default())
-        .version(env!("CARGO_PKG_VERSION"))
-        .disable_help_flag(true)
-        .disable_help_subcommand(true)
-        .disable_version_flag(true)
-        .args(flags.map(|flag| flag.clone().global(false).conflicts_with(Reset).requires(Reset)))
-        .subcommands(below.map(copy_visible))
-}
 
 /// Write a man page for each command
 ///

@@ -1,6 +1,7 @@
 //! `operator`: backups and restores as objects of Kubernetes.
 
 use crate::{
+    context::{CommandContext, Variables, block_on},
     interrupt::Interrupt,
     output,
     report::{Exit, Failure},
@@ -100,17 +101,21 @@ pub(crate) struct OperatorArgs {
 }
 
 impl OperatorArgs {
-    pub(crate) fn run(self) -> Result<(), Failure> {
+    pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
         let listen = self.listen_address()?;
         let format = if self.log_format == "json" { LogFormat::Json } else { LogFormat::Text };
         start_logging(format, &self.log_level)?;
         let runtime = jobs::limits::prepare_runtime()?;
-        let ended = runtime.block_on(self.run_operator(listen));
+        let ended = runtime.block_on(self.run_operator(&context.variables, listen));
         runtime.shutdown_background();
         ended
     }
 
-    async fn run_operator(self, listen: Option<SocketAddr>) -> Result<(), Failure> {
+    async fn run_operator(
+        self,
+        variables: &Variables,
+        listen: Option<SocketAddr>,
+    ) -> Result<(), Failure> {
         let signals = stop_signals().map_err(to_failure)?;
         let (client, own) = operator::create_client().await.map_err(to_failure)?;
         let namespaces = match (self.all_namespaces, self.namespace.is_empty()) {
@@ -125,8 +130,9 @@ impl OperatorArgs {
             lease_namespace: self.lease_namespace.unwrap_or(own),
             lease_name: (!self.no_leader_election).then_some(self.lease),
             identity: operator::process_identity(),
-            image: self.image.or_else(|| read_variable("LIFEBOAT_IMAGE")),
-            image_pull_secrets: read_variable("LIFEBOAT_IMAGE_PULL_SECRETS")
+            image: self.image.or_else(|| variables.text("LIFEBOAT_IMAGE")),
+            image_pull_secrets: variables
+                .text("LIFEBOAT_IMAGE_PULL_SECRETS")
                 .unwrap_or_default()
                 .split([',', ' '])
                 .filter(|name| !name.is_empty())
@@ -167,8 +173,7 @@ pub(crate) struct BackupJobArgs {
 
 impl BackupJobArgs {
     pub(crate) fn run(self) -> Result<(), Failure> {
-        let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
-        let made = runtime.block_on(async {
+        let made = block_on(async {
             let mut signals = stop_signals().map_err(to_failure)?;
             let interrupted = async move {
                 let _ = signals.recv().await;
@@ -177,7 +182,6 @@ impl BackupJobArgs {
                 .await
                 .map_err(|error| to_failure(OperatorError::Kubernetes(error)))
         });
-        runtime.shutdown_background();
         output::print_result(&format!("{}\n", made?))
     }
 }
@@ -196,18 +200,13 @@ pub(crate) struct CaptureJobArgs {
 impl CaptureJobArgs {
     pub(crate) fn run(self) -> Result<(), Failure> {
         start_logging(LogFormat::Json, "info")?;
-        // A node with many cores may run many of these pods.
-        let runtime =
-            tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
-        let ended = runtime.block_on(async {
+        block_on(async {
             let mut signals = stop_signals().map_err(to_failure)?;
             let stop = async move { _ = signals.recv().await };
             operator::schedule::run_capture_in_pod(&self.request, self.listen, stop)
                 .await
                 .map_err(|error| to_failure(OperatorError::Kubernetes(error)))
-        });
-        runtime.shutdown_background();
-        ended
+        })
     }
 }
 
@@ -234,9 +233,9 @@ impl CheckJobArgs {
         let log = |line: &str| stderr_line!("{line}");
         let interrupt = Interrupt::watch()?;
         let request = self.request.unwrap_or_default();
-        let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
-        let ended = runtime.block_on(operator::checks::run_in_pod(&request, log, interrupt.wait()));
-        runtime.shutdown_background();
+
+        let ended =
+            runtime::block_on(operator::checks::run_in_pod(&request, log, interrupt.wait()));
         let result = ended.map_err(|error| to_failure(OperatorError::Kubernetes(error)))?;
         let result = result.ok_or_else(Failure::interrupted)?;
         let line = serde_json::to_string(&result).expect("plain data") + "\n";
@@ -276,10 +275,6 @@ fn log_filter(level: &str) -> String {
         "error" | "warn" | "info" => format!("{level},kube_runtime=error,kube_client=off"),
         _ => level.to_owned(),
     }
-}
-
-fn read_variable(variable: &str) -> Option<String> {
-    std::env::var(variable).ok().filter(|value| !value.is_empty())
 }
 
 fn usage_failure(message: String, help: &str) -> Failure {

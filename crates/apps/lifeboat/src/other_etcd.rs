@@ -1,25 +1,17 @@
 //! Keeps the host's backups from being applied to another etcd on that host.
 
-use crate::{backups::RepositoryArgs, context::block_on, default_config};
+use crate::context::{CommandContext, block_on};
 use hosts::discover::{HostEtcd, has_container_engine, visit_this_host};
-use repository::ClusterName;
+
 use std::path::Path;
 
 /// Whether the directory belongs to an etcd that the host's config file does not describe, and no
 /// flag selects backups for it. Containers often have equal IDs, so its data cannot show that.
-pub(crate) fn is_other_etcd(
-    dir: &Path,
-    flags: &RepositoryArgs,
-    cluster: Option<&ClusterName>,
-) -> bool {
-    if cluster.is_some()
-        || flags.repo.is_some()
-        || flags.config.is_some()
-        || !has_container_engine()
-    {
+pub(crate) fn is_other_etcd(context: &CommandContext, dir: &Path) -> bool {
+    if context.has_selection_flag() || !has_container_engine() {
         return false;
     }
-    let Some((config, dir)) = default_config::load().zip(dir.canonicalize().ok()) else {
+    let Some((config, dir)) = context.config.host_settings().zip(dir.canonicalize().ok()) else {
         return false;
     };
     let report = block_on(async { Ok(visit_this_host().await) }).unwrap_or_default();

@@ -20,6 +20,7 @@ mod table;
 use std::io::{self, Write};
 
 use crate::{
+    colour::Tone,
     control_characters::escape_control_characters,
     etcd_version::EtcdVersion,
     report::{Exit, Failure},
@@ -102,6 +103,15 @@ pub(crate) fn print_result(text: &str) -> Result<(), Failure> {
         return Ok(());
     }
     write_stdout(escape_control_characters(text).as_bytes()).map(drop)
+}
+
+/// Like [`print_result`], for a text that starts with a verdict.
+pub(crate) fn print_verdict(tone: Tone, verdict: &str, rest: &str) -> Result<(), Failure> {
+    if crate::quiet::append_to_report(&format!("{verdict}{rest}")) {
+        return Ok(());
+    }
+    let text = tone.paint(verdict, &io::stdout()) + &escape_control_characters(rest);
+    write_stdout(text.as_bytes()).map(drop)
 }
 
 /// Returns false if the reader has gone.

@@ -1,6 +1,6 @@
 //! Finds the files that this user may not read, so that a missing `sudo` is not taken for a fault.
 
-use crate::default_config;
+use crate::context::Config;
 use settings::{ENVIRONMENT_FILE, RepositorySettings};
 use std::{
     fs::File,
@@ -19,6 +19,7 @@ pub(crate) fn is_denied(path: &Path) -> bool {
 
 /// Returns the repository's directory, or a file with its credentials, if it is not readable.
 pub(crate) fn find_denied_path(
+    config: &Config,
     url: &str,
     settings: Option<&RepositorySettings>,
 ) -> Option<PathBuf> {
@@ -31,6 +32,6 @@ pub(crate) fn find_denied_path(
     }
     match settings.map(|settings| &settings.credential_files).filter(|files| !files.is_empty()) {
         Some(files) => files.values().find(|file| is_denied(file)).cloned(),
-        None => default_config::are_credentials_unreadable().then(|| ENVIRONMENT_FILE.into()),
+        None => config.are_credentials_unreadable.then(|| ENVIRONMENT_FILE.into()),
     }
 }

@@ -38,7 +38,7 @@ use crate::{
     context::CommandContext,
     doctor::{cure_check::print_dry_run, refer_to_cure},
     output,
-    report::{Exit, Failure},
+    report::{Exit, Failure, help},
 };
 use hosts::transfer::{TransferHash, unpack_standard_input};
 use next_commands::NextCommands;
@@ -103,19 +103,19 @@ impl RecoverCommand {
             | Self::Replace(replace::ReplaceArgs { program, .. }) => program.check.is_requested(),
             _ => false,
         };
-        let local = match &self {
-            Self::Run(args) => args.find_plain_selection(),
-            Self::Replace(args) => args.find_plain_selection(),
-            _ => None,
+        let is_plain = match &self {
+            Self::Run(args) => args.is_plain(context),
+            Self::Replace(args) => args.is_plain(),
+            _ => false,
         };
         let result = match self {
             Self::Plan(args) => args.run(context, &next),
             Self::Run(args) => args.run(context, &next),
             Self::Replace(args) => args.run(context, &next),
             Self::Rollback(args) => args.run(context, &next),
-            Self::Commit(args) => args.run(&next),
+            Self::Commit(args) => args.run(context, &next),
             Self::Status(args) => args.run(context),
-            Self::Adopt(args) => args.run(&next),
+            Self::Adopt(args) => args.run(context, &next),
             Self::Agent(args) => args.run(),
             Self::Receive(args) => print_digest(&unpack_standard_input(&args.file, args.hash())?),
             Self::Digest(args) => print_digest(&args.hash().hash_file(&args.file)?),
@@ -125,28 +125,26 @@ impl RecoverCommand {
         }
         result.map_err(|failure| match failure.exit {
             Exit::Interrupted => next.explain_interruption(is_rollback),
-            _ => {
-                let failure = next.explain(failure);
-                match local {
-                    Some((repository, cluster)) if needs_other_cure(&failure) => {
-                        refer_to_cure(failure, context, &repository, cluster)
-                    }
-                    _ => failure,
-                }
-            }
+            _ if is_plain => refer_to_other_cure(context, next.explain(failure)),
+            _ => next.explain(failure),
         })
     }
 }
 
-/// Whether the command is refused because the outage needs another one, which doctor can find.
-fn needs_other_cure(failure: &Failure) -> bool {
+/// Asks doctor, if the failure shows that this command is not the cure for this host.
+fn refer_to_other_cure(context: &CommandContext, failure: Failure) -> Failure {
     use ReplaceError::{Behind, NoPeers, NoQuorum};
-    let is_wrong_replacement = matches!(
-        failure.error.downcast_ref(),
-        Some(RunError::Replace(NoQuorum { .. } | NoPeers | Behind { .. }))
-    );
-    is_wrong_replacement
-        || matches!(failure.error.downcast_ref(), Some(DiscoveryError::Unreachable { .. }))
+    if let Some(RunError::Replace(NoQuorum { .. } | NoPeers | Behind { .. })) =
+        failure.error.downcast_ref()
+    {
+        return refer_to_cure(failure, None, context);
+    }
+    if let Some(error @ DiscoveryError::Unreachable { .. }) = failure.error.downcast_ref() {
+        // The cause may be the SSH user, which doctor cannot see.
+        let hint = help(error);
+        return refer_to_cure(failure, Some(&hint), context);
+    }
+    failure
 }
 
 fn print_digest(digest: &str) -> Result<(), Failure> {

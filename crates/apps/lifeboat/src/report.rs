@@ -6,6 +6,7 @@
 //!   help: what to do next
 //! ```
 
+use crate::{colour::Tone, context::CommandLine, stderr};
 use advice::{Advice, Explain, FailureKind, Means};
 use repository::lease::LeaseError;
 use std::{error::Error, sync::OnceLock};
@@ -53,7 +54,20 @@ pub(crate) struct Failure {
     pub(crate) help: Option<String>,
 }
 
+#[derive(Debug, thiserror::Error)]
+#[error("{message}")]
+struct Caused {
+    message: String,
+    #[source]
+    cause: Box<dyn Error + Send + Sync>,
+}
+
 impl Failure {
+    /// The command line is wrong.
+    pub(crate) fn usage(message: impl Into<String>, help: impl Into<String>) -> Self {
+        Self::new(Exit::Usage, message, help)
+    }
+
     /// A failure of its own words.
     pub(crate) fn new(exit: Exit, message: impl Into<String>, help: impl Into<String>) -> Self {
         Self { exit, error: message.into().into(), help: Some(help.into()) }
@@ -77,8 +91,8 @@ impl Failure {
         error: &(dyn Error + 'static),
         help: impl Into<String>,
     ) -> Self {
-        let message = format!("{}\ncaused by: {}", message.into(), etcd_live::one_line(error));
-        Self::new(exit, message, help)
+        let error = Caused { message: message.into(), cause: etcd_live::one_line(error).into() };
+        Self { exit, error: error.into(), help: Some(help.into()) }
     }
 
     /// What one repository's failure is to the whole.
@@ -97,31 +111,38 @@ impl Failure {
 
     /// Prints it as a warning, for a command that continues.
     pub(crate) fn warn(&self) {
-        let text = self.render();
-        for line in text.strip_prefix("error: ").unwrap_or(&text).lines() {
-            match line.starts_with("help: ") {
-                true => stderr_line!("{line}"),
-                false => warning!("{line}"),
-            }
-        }
+        self.error.to_string().lines().for_each(|line| warning!("{line}"));
+        self.list_causes().for_each(|cause| warning!("caused by: {cause}"));
+        self.print_help();
     }
 
-    /// The three parts, as they are printed.
-    pub(crate) fn render(&self) -> String {
-        let mut text = format!("error: {}\n", self.error);
-        for error in advice::error_chain(&*self.error).skip(1) {
-            text += &format!("caused by: {error}\n");
-        }
-        if let Some(help) = &self.help {
-            text += &format!("help: {help}\n");
-        }
-        text
+    /// Prints it as the error that ends the command.
+    pub(crate) fn print(&self) {
+        stderr::print_labelled(Tone::Bad, "error:", &self.error);
+        self.list_causes().for_each(|cause| stderr_line!("caused by: {cause}"));
+        self.print_help();
+    }
+
+    fn list_causes(&self) -> impl Iterator<Item = &(dyn Error + 'static)> {
+        advice::error_chain(&*self.error).skip(1)
+    }
+
+    fn print_help(&self) {
+        self.help.iter().for_each(|help| stderr::print_labelled(Tone::Advice, "help:", help));
+    }
+
+    /// The error, its causes and its hint in one line.
+    pub(crate) fn describe(&self) -> String {
+        let help = self.help.iter().map(|help| format!("; {help}"));
+        format!("{self}{}", help.collect::<String>())
     }
 }
 
+/// The error and its causes, in one line.
 impl std::fmt::Display for Failure {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        self.error.fmt(f)
+        let text = etcd_live::one_line(&*self.error);
+        f.write_str(&Vec::from_iter(text.lines().map(str::trim)).join(" "))
     }
 }
 
@@ -168,17 +189,9 @@ static COMMAND_FLAGS: OnceLock<Vec<String>> = OnceLock::new();
 
 /// Records which flags the chosen command has, so that hints do not suggest others, or a switch
 /// that is already on.
-pub(crate) fn record_flags(command: &clap::Command, matches: &clap::ArgMatches) {
-    if let Some((name, matches)) = matches.subcommand()
-        && let Some(below) = command.find_subcommand(name)
-    {
-        return record_flags(below, matches);
-    }
-    let is_on = |argument: &clap::Arg| {
-        matches!(matches.try_get_one::<bool>(argument.get_id().as_str()), Ok(Some(true)))
-    };
-    let flags = command.get_arguments().filter(|argument| !is_on(argument));
-    let flags = flags.filter_map(clap::Arg::get_long);
+pub(crate) fn record_flags(line: &CommandLine<'_>) {
+    let flags = line.command.get_arguments().filter_map(clap::Arg::get_long);
+    let flags = flags.filter(|flag| !line.is_on(flag));
     COMMAND_FLAGS.get_or_init(|| flags.map(|flag| format!("--{flag}")).collect());
 }
 

@@ -1,6 +1,7 @@
 //! Making data directories from a snapshot: the flags and the steps that `snapshot restore` and `restore` share.
 
 mod hosts;
+mod next_step;
 mod notes;
 
 use crate::{
@@ -14,6 +15,7 @@ use crate::{
     undone::{UndoneLookup, UndoneSummary},
 };
 use inspect::UndoneSearch;
+pub(crate) use next_step::print_step_after_dry_run;
 pub(crate) use notes::print_alarm_notes;
 use notes::{describe_member_note, print_notes, print_owner_note};
 use repository::manifest::Member;
@@ -90,7 +92,7 @@ pub(crate) struct NewClusterArgs {
     /// The exit code is the one that the restore would have. A snapshot file is read and verified.
     /// For a repository, the plan also shows the backup's age, the data that would be lost and the
     /// disk space required.
-    #[arg(long, short = 'n', alias = "plan")]
+    #[arg(long, short = 'n')]
     pub(crate) dry_run: bool,
 
     /// Whether a line that names no member makes etcdutl's `default`, whoever the members were.
@@ -299,7 +301,15 @@ impl NewClusterArgs {
             print_owner_note(destination, &restored.report);
             restored
         };
-        RestoreSummary::new(planned, restored, undone, self.dry_run).print(context)
+        let next_step = next_step::describe(&planned);
+        RestoreSummary::new(planned, restored, undone, self.dry_run).print(context)?;
+        // `snapshot restore` replaces etcdutl in procedures that have their own next step.
+        match (self.has_etcdutl_defaults, self.dry_run) {
+            (true, _) => {}
+            (false, true) => print_step_after_dry_run(),
+            (false, false) => info_line!("next: {next_step}"),
+        }
+        Ok(())
     }
 
     /// The value of `--bump-revision`, if it was given. etcdutl's default is 0.
@@ -365,6 +375,8 @@ impl RestoreSummary {
             let id = member.map(|member| member.id.to_string()).unwrap_or_default();
             RestoredMemberJson { name, id, data_dir: data_dir.display().to_string() }
         });
+        let mut members: Vec<_> = members.collect();
+        members.sort_by(|first, second| first.name.cmp(&second.name));
         Self {
             revision: restored.revision,
             restored_revision: restored.revision,
@@ -373,7 +385,7 @@ impl RestoreSummary {
             token: planned.token,
             dry_run,
             undone,
-            members: members.collect(),
+            members,
         }
     }
 

@@ -1,17 +1,12 @@
 //! Checks the revision bump against the clock and the cluster that a restore replaces.
 
-use crate::{
-    context::{CommandContext, block_on},
-    loss::require_acceptance,
-    report::Failure,
-    undone::find_live_cluster,
-};
+use crate::{context::CommandContext, loss::require_acceptance, report::Failure};
 use advice::{KnownLoss, advise};
 use jiff::Timestamp;
-use repository::ClusterName;
+
 use restore::RevisionFloor;
 use source::{LowBump, RequestedBump, query_live_floor};
-use std::path::Path;
+
 use units::Revision;
 
 /// Returns the bump to use instead of `bump`. An automatic one passes the clock's revision and
@@ -47,20 +42,16 @@ pub(crate) fn choose_bump(
 }
 
 /// Returns the revision of the live cluster, if the user has specified one and it responds.
-pub(crate) fn find_live_floor(
-    context: &CommandContext,
-    config: Option<&Path>,
-    cluster: Option<&ClusterName>,
-) -> Result<Option<RevisionFloor>, Failure> {
-    let found = match find_live_cluster(context, config, cluster) {
-        Ok(None) => return Ok(None),
+pub(crate) fn find_live_floor(context: &CommandContext) -> Option<RevisionFloor> {
+    let found = match context.find_live_cluster() {
+        Ok(None) => return None,
         Ok(Some((connector, endpoints))) => {
-            block_on(async { Ok(query_live_floor(&connector, endpoints).await) })?
+            runtime::block_on(query_live_floor(&connector, endpoints))
         }
         Err(reason) => Err(reason),
     };
     if let Err(reason) = &found {
         info_line!("note: the revision bump does not count the live cluster: {reason}");
     }
-    Ok(found.ok())
+    found.ok()
 }

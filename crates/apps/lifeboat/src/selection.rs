@@ -1,9 +1,9 @@
 //! What the running command has selected, for the commands that it suggests.
 
-use crate::backups::setting;
+use crate::context::{CommandLine, Variables};
 use advice::Selection;
-use clap::{ArgMatches, Args, parser::ValueSource};
-use std::{path::Path, sync::OnceLock};
+use clap::{Args, parser::ValueSource};
+use std::{ffi::OsStr, path::Path, sync::OnceLock};
 
 /// The flags as they were given, and what they select together with the variables.
 static RECORDED: OnceLock<(Selection, Selection)> = OnceLock::new();
@@ -15,17 +15,13 @@ pub(crate) const BACKUP_STORE_SCHEME: &str = "k8s://";
 static KUBERNETES_QUERY: OnceLock<String> = OnceLock::new();
 
 /// Records the parsed command line.
-pub(crate) fn record(command: &clap::Command, matches: &ArgMatches) {
-    RECORDED.get_or_init(|| read(command, matches));
+pub(crate) fn record(line: &CommandLine<'_>, variables: &Variables) {
+    RECORDED.get_or_init(|| read(line, variables));
 }
 
-fn read(command: &clap::Command, matches: &ArgMatches) -> (Selection, Selection) {
-    if let Some((name, matches)) = matches.subcommand()
-        && let Some(below) = command.find_subcommand(name)
-    {
-        return read(below, matches);
-    }
-    let values = |id: &str| matches.try_get_raw(id).ok().flatten().into_iter().flatten();
+fn read(line: &CommandLine<'_>, variables: &Variables) -> (Selection, Selection) {
+    let CommandLine { command, matches, .. } = line;
+    let values = |id: &str| line.values_of(id);
     let without_secrets = |id: &str| {
         Vec::from_iter(values(id).map(|value| match value.to_str() {
             Some(user) if id == "user" => user.split(':').next().unwrap_or_default().into(),
@@ -53,8 +49,8 @@ fn read(command: &clap::Command, matches: &ArgMatches) -> (Selection, Selection)
         selected = selected.with("repo", without_secrets("backup")).with("backup", None::<&str>);
     }
     // Most commands take only one of these.
-    for (id, name, placeholder) in [("repos", "repo", "URL"), ("clusters", "cluster", "NAME")] {
-        if values(id).count() > 1 {
+    for (name, placeholder) in [("repo", "URL"), ("cluster", "NAME")] {
+        if values(name).count() > 1 {
             selected = selected.with(name, [placeholder]);
         }
     }
@@ -62,18 +58,19 @@ fn read(command: &clap::Command, matches: &ArgMatches) -> (Selection, Selection)
     let mut implied = Selection::default().with("cluster", without_secrets("backup_cluster"));
     let has_file = ["backup", "from"].iter().any(|name| selected.get(name).is_some());
     for name in ["config", "repo", "cluster", "identity", "passphrase-file"] {
-        let value = setting(None, &format!("LIFEBOAT_{}", name.to_uppercase().replace('-', "_")));
+        let value = variables.text(&format!("LIFEBOAT_{}", name.to_uppercase().replace('-', "_")));
         let value = value.filter(|_| name != "repo" || !has_file).map(|it| remove_credentials(&it));
         implied = implied.or(&Selection::default().with(name, value));
     }
     // In a command without `--context`, `--kubeconfig` is an output file.
-    if command.get_arguments().any(|argument| argument.get_long() == Some("context")) {
+    if line.accepts("context") {
         let options = ["kubeconfig", "context"].into_iter().flat_map(|id| {
             values(id).map(move |value| format!("{id}={}", value.to_string_lossy()))
         });
         KUBERNETES_QUERY.get_or_init(|| Vec::from_iter(options).join("&"));
         // Most suggested commands lack these flags, so the URL must select the cluster.
-        let repo = setting(values("repo").find_map(|repo| repo.to_str()), "LIFEBOAT_REPO");
+        let repo = values("repo").next().or(variables.get("LIFEBOAT_REPO").map(AsRef::as_ref));
+        let repo = repo.map(OsStr::to_string_lossy);
         if let Some(url) = repo.filter(|url| url.starts_with(BACKUP_STORE_SCHEME) && !has_file) {
             selected = selected.with("repo", [remove_credentials(&qualify_backup_store(&url))]);
         }

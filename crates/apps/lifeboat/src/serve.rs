@@ -3,15 +3,15 @@
 mod check;
 
 use crate::{
-    backups::find_settings_file,
-    context::CommandContext,
+    context::{CommandContext, flags},
     output,
     report::{Exit, Failure},
 };
 use check::ConfigCheckArgs;
+use clap::builder::Resettable::Reset;
 use daemon::Signals;
 use settings::Settings;
-use std::path::PathBuf;
+use std::path::Path;
 
 /// Run the daemon: scheduled backups, retention and metrics
 ///
@@ -24,10 +24,12 @@ use std::path::PathBuf;
 ///   lifeboat serve --config /etc/lifeboat/lifeboat.yaml
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
-pub(crate) struct ServeArgs {
-    /// Config file (YAML) [default: /etc/lifeboat/lifeboat.yaml] [env: LIFEBOAT_CONFIG]
-    #[arg(long, value_name = "FILE")]
-    config: Option<PathBuf>,
+#[command(arg(config_flag()))]
+pub(crate) struct ServeArgs {}
+
+fn config_flag() -> clap::Arg {
+    let help = "Config file (YAML) [default: /etc/lifeboat/lifeboat.yaml] [env: LIFEBOAT_CONFIG]";
+    flags::config().help(help).long_help(Reset).help_heading(Reset)
 }
 
 /// Validate a config file, or print an example
@@ -50,11 +52,11 @@ pub(crate) enum ConfigCommand {
 pub(crate) struct ConfigExampleArgs {}
 
 impl ServeArgs {
-    pub(crate) fn run(self) -> Result<(), Failure> {
-        let config = find_config_file(self.config)?;
+    pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
+        let config = find_config_file(context)?;
         let runtime = jobs::limits::prepare_runtime()?;
         let served =
-            runtime.block_on(async { daemon::serve(&config, Signals::of_process()?).await });
+            runtime.block_on(async { daemon::serve(config, Signals::of_process()?).await });
         runtime.shutdown_background();
         Ok(served?)
     }
@@ -69,9 +71,8 @@ impl ConfigCommand {
     }
 }
 
-/// The settings file: from the flag, else from `LIFEBOAT_CONFIG`, else the default.
-fn find_config_file(flag: Option<PathBuf>) -> Result<PathBuf, Failure> {
-    find_settings_file(flag.as_deref()).ok_or_else(|| {
+fn find_config_file(context: &CommandContext) -> Result<&Path, Failure> {
+    context.config.file().ok_or_else(|| {
         Failure::new(
             Exit::Usage,
             "no config file specified",

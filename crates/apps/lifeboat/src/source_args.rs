@@ -12,9 +12,9 @@ pub(crate) use report::{
     PointUse, describe_keys, print_notices, print_notices_for, report_choice, report_files,
 };
 
+use crate::context::flags;
 use crate::{
-    backups::{IdentityArgs, RepositoryArgs, place},
-    context::block_on,
+    context::{CommandContext, block_on},
     member_data::{BaseArgs, RepositoryBackups},
     report::{Exit, Failure},
 };
@@ -23,7 +23,7 @@ use data_dir::{StoppedMember, UseLog};
 use history::RestorePoint;
 use inspect::Inspector;
 use kube_encryption::Keyring;
-use repository::{BackupId, ClusterName};
+use repository::BackupId;
 use snapshot::DigestRule;
 use source::{RepositoryPoint, Source};
 use std::{
@@ -36,9 +36,10 @@ const HEADING: &str = "Data directory";
 
 /// The command itself declares the file, directory or URL of another tool, under the id `source`.
 #[derive(Debug, clap::Args)]
+#[command(args(flags::repository()), arg(flags::cluster()), args(flags::keys()))]
 pub(crate) struct SourceArgs {
     /// Point in time: latest, revision:N, time:TIME, mark:NAME, before-delete:KEY,
-    /// before:KEY@REVISION or a backup name [default: latest]
+    /// before:KEY@REVISION, or a backup's name, prefix or pin [default: latest]
     ///
     /// If history does not cover the time, the nearest earlier backup is used. A backup
     /// selected by name is restored without later history. Points that name a key require history,
@@ -50,19 +51,9 @@ pub(crate) struct SourceArgs {
     #[arg(long, value_name = "FILE")]
     pub(crate) encryption_config: Option<PathBuf>,
 
-    /// Cluster name, if the repository has several [env: LIFEBOAT_CLUSTER]
-    #[arg(long, value_name = "NAME")]
-    cluster: Option<ClusterName>,
-
     /// Accept a SOURCE without a checksum, such as a copied `db`
     #[arg(long, requires = "source")]
     skip_hash_check: bool,
-
-    #[command(flatten)]
-    identities: IdentityArgs,
-
-    #[command(flatten)]
-    pub(crate) repository: RepositoryArgs,
 
     /// Read a stopped member's data directory and WAL
     ///
@@ -119,17 +110,6 @@ impl SourceArgs {
         self.data_dir.is_some()
     }
 
-    /// Refuses a SOURCE that is a point, or that is combined with a repository.
-    pub(crate) fn check_operand(&self, argument: &str) -> Result<(), Failure> {
-        refuse_point_operand(argument)?;
-        if self.repository.repo.is_some() || self.cluster.is_some() {
-            let message = "SOURCE cannot be used with --repo or --cluster";
-            let help = "to select a backup in the repository, pass it to --at";
-            return Err(Failure::new(Exit::Usage, message, help));
-        }
-        Ok(())
-    }
-
     fn digest_rule(&self) -> DigestRule {
         if self.skip_hash_check { DigestRule::Skip } else { DigestRule::Required }
     }
@@ -138,14 +118,15 @@ impl SourceArgs {
     /// come from a pipe or needed a passphrase.
     pub(crate) fn inspect_external(
         &self,
+        context: &CommandContext,
         first: &Inspector,
         external: &str,
     ) -> Result<Inspector, Failure> {
-        let (location, rule) = (locate_external(external)?, self.digest_rule());
+        let (location, rule) = (locate_external(context, external)?, self.digest_rule());
         let source = Source::External { location, rule, watcher: Watcher::none() };
         let mut second = Inspector { source, ..first.clone() };
         if self.names_data_dir() {
-            let identities = self.identities.read()?;
+            let identities = context.keys.read()?;
             second.identities = Arc::new(move || identities.clone());
         }
         Ok(second)
@@ -154,42 +135,35 @@ impl SourceArgs {
     /// Selects the source: `external` if it is given, else the data directory, else the repository.
     pub(crate) fn open(
         &self,
+        context: &CommandContext,
         external: Option<&str>,
         spool: PathBuf,
     ) -> Result<OpenedSource, Failure> {
-        let (at, cluster) = (self.at().point, self.cluster.as_ref());
+        let at = self.at().point;
         let keyring = self.encryption_config.as_deref().map(Keyring::load).transpose()?;
         let source = match (external, &self.data_dir) {
             (Some(external), _) => {
                 let rule = self.digest_rule();
                 OpenedSource::external(
-                    locate_external(external)?,
+                    locate_external(context, external)?,
                     rule,
-                    &self.identities,
+                    &context.keys,
                     at,
                     spool,
                 )
             }
             (None, Some(data_dir)) => {
-                let backups = RepositoryBackups::if_named(
-                    &self.repository,
-                    cluster,
-                    &self.identities,
-                    &spool,
-                );
+                let backups = RepositoryBackups::if_named(context, &spool);
                 let member = StoppedMember {
                     log: if self.db_only { UseLog::No } else { UseLog::Whole },
                     backups,
                     salvage: self.salvage,
                     ..StoppedMember::new(data_dir, self.from_wal_dir.clone())
                 };
-                let member = self.bases.add_to(member, &self.identities, &spool)?;
+                let member = self.bases.add_to(member, &context.keys, &spool)?;
                 Ok(OpenedSource::data_dir(member, at, spool))
             }
-            (None, None) => {
-                let place = self.repository.place()?;
-                OpenedSource::repository(place, cluster.cloned(), &self.identities, at, spool)
-            }
+            (None, None) => OpenedSource::repository(context, context.repository()?, at, spool),
         };
         Ok(source?.with_keyring(keyring))
     }
@@ -199,7 +173,7 @@ impl SourceArgs {
 pub(crate) fn is_point(argument: &str) -> bool {
     match argument.parse() {
         // Any word may be a pin or a prefix, so only a complete name counts.
-        Ok(RestorePoint::Backup(name)) => name.parse::<BackupId>().is_ok(),
+        Ok(RestorePoint::Backup(name)) => BackupId::parse_short(&name).is_some(),
         Ok(_) => true,
         Err(_) => false,
     }
@@ -218,19 +192,23 @@ pub(crate) fn is_point_in(
     }
 }
 
-/// Refuses a point in the place of an input file. It is not taken as `--at`, because the commands
-/// that are printed for other hosts and for a resumed run repeat only flags.
+/// Refuses a point in the place of an input file. It is left there only if the command line allows no
+/// `--at`; see [`crate::operand`].
 pub(crate) fn refuse_point_operand(argument: &str) -> Result<(), Failure> {
     if !is_point(argument) || Path::new(argument).symlink_metadata().is_ok() {
         return Ok(());
     }
-    let message = format!("{argument} is a restore point, but this argument must be a file");
-    let help = format!("replace the argument with --at {}", advice::quote(argument));
+    let message =
+        format!("{argument} is a restore point, but with these flags the argument must be a file");
+    let help = format!(
+        "omit the argument, and select only one point, such as --at {}",
+        advice::quote(argument)
+    );
     Err(Failure::new(Exit::Usage, message, help))
 }
 
 /// Parses a path, or the URL of an object or a prefix.
-fn locate_external(text: &str) -> Result<FetchFrom, Failure> {
+fn locate_external(context: &CommandContext, text: &str) -> Result<FetchFrom, Failure> {
     if !text.contains("://") || text.starts_with("file://") {
         return Ok(FetchFrom::File(text.strip_prefix("file://").unwrap_or(text).into()));
     }
@@ -243,7 +221,7 @@ fn locate_external(text: &str) -> Result<FetchFrom, Failure> {
         let help = "specify the full object URL: s3://BUCKET/PATH/OF/THE/SNAPSHOT";
         return Err(Failure::new(Exit::Usage, format!("{base} has no object name"), help));
     };
-    let store = place(&format!("{scheme}://{bucket}{query}"))?.store;
+    let store = context.repository_at(&format!("{scheme}://{bucket}{query}"))?.store;
     Ok(FetchFrom::Object { store, path: path.to_owned() })
 }
 

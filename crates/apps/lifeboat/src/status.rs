@@ -2,13 +2,10 @@
 
 mod checks;
 
-use crate::backups::IdentityArgs;
+use crate::context::flags;
 use crate::{
-    backups::{
-        RepositoryArgs, find_settings_file, load_settings, read_cluster_setting, report_waiting,
-        setting,
-    },
-    context::{CommandContext, block_on},
+    colour::Tone,
+    context::{CommandContext, block_on, report_waiting},
     output::{self, Format, escape_to_one_line},
     permissions::{find_denied_path, is_denied},
     quiet::is_quiet,
@@ -20,7 +17,7 @@ use codec::TagKeys;
 use jiff::Timestamp;
 use repository::ClusterName;
 use repository::lineage::LineRow;
-use settings::{DEFAULT_FILE, Settings, Span};
+use settings::{DEFAULT_FILE, Span};
 use status::{
     ClusterStatus, Finding, FindingKind, StatusOptions, StatusReport, StatusSource,
     format_recovery_time, read_status,
@@ -43,11 +40,8 @@ use std::{
 ///   lifeboat status --repo s3://backups/etcd
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
+#[command(args(flags::repository()), arg(flags::clusters()), args(flags::keys()))]
 pub(crate) struct StatusArgs {
-    /// Cluster name; repeatable [default: all] [env: LIFEBOAT_CLUSTER]
-    #[arg(long = "cluster", value_name = "NAME")]
-    clusters: Vec<ClusterName>,
-
     /// Maximum age of the last backup [default: from the config file, else 26h]
     #[arg(long, value_name = "SPAN")]
     stale_after: Option<Span>,
@@ -55,12 +49,6 @@ pub(crate) struct StatusArgs {
     /// Also show each check, with its evidence
     #[arg(long, short = 'v')]
     verbose: bool,
-
-    #[command(flatten)]
-    identities: IdentityArgs,
-
-    #[command(flatten)]
-    repository: RepositoryArgs,
 }
 
 const HEADERS: [&str; 7] =
@@ -70,14 +58,11 @@ const HEADERS: [&str; 7] =
 const NAMES_SHOWN_MAX: usize = 5;
 
 impl StatusArgs {
-    pub(crate) fn run(mut self, context: &CommandContext) -> Result<(), Failure> {
-        if self.clusters.is_empty() {
-            self.clusters.extend(read_cluster_setting()?);
-        }
+    pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
         let stale_after = self.stale_after.map(|span| span.0);
-        let options = StatusOptions { clusters: self.clusters.clone(), stale_after };
+        let options = StatusOptions { clusters: context.named_clusters()?, stale_after };
         let report = block_on(async {
-            let mut sources = select_sources(&self.repository, &self.identities)?;
+            let mut sources = select_sources(context)?;
             let names_etcd = context.connection.names_endpoints();
             if names_etcd {
                 let login = context.connection.connect_options()?;
@@ -93,8 +78,7 @@ impl StatusArgs {
                 let message = "--endpoints names one cluster, but the repository has several";
                 return Err(Failure::new(Exit::Usage, message, "pass --cluster NAME"));
             }
-            let config = find_settings_file(self.repository.config.as_deref());
-            let outdated = config.and_then(|file| status::find_outdated_daemon(&file));
+            let outdated = context.config.file().and_then(status::find_outdated_daemon);
             for status in &mut report.clusters {
                 status.attention.extend(outdated.clone());
                 let own = Selection::default()
@@ -106,7 +90,7 @@ impl StatusArgs {
             Ok(report)
         })?;
 
-        let denied = find_denied(&self.repository, &report);
+        let denied = find_denied(context, &report);
         let rows = render_rows(&report);
         let mut details = render_details(&report);
         if self.verbose {
@@ -122,7 +106,8 @@ impl StatusArgs {
             let (summary, table) =
                 (summarize(&report, &denied), align(rows) + &render_lag(&report));
             let separator = if details.is_empty() { "" } else { "\n" };
-            output::print_result(&format!("{summary}\n\n{table}{separator}{details}"))?;
+            let rest = format!("\n\n{table}{separator}{details}");
+            output::print_verdict(Tone::of_verdict(report.protected), &summary, &rest)?;
         }
         let mut notes = std::collections::BTreeMap::<_, Vec<_>>::new();
         for status in report.clusters.iter().filter(|_| context.format != Format::Json) {
@@ -151,19 +136,16 @@ impl StatusArgs {
 }
 
 /// The repository that was named, or else all of the config file.
-pub(crate) fn select_sources(
-    args: &RepositoryArgs,
-    identities: &IdentityArgs,
-) -> Result<Vec<StatusSource>, Failure> {
-    let given = match identities.read() {
-        Err(failure) if !identities.identities.is_empty() => return Err(failure),
+pub(crate) fn select_sources(context: &CommandContext) -> Result<Vec<StatusSource>, Failure> {
+    let given = match context.keys.read() {
+        Err(failure) if context.keys.files.has_flag() => return Err(failure),
         read => read.unwrap_or_default(),
     };
-    let repo = setting(args.repo.as_deref(), "LIFEBOAT_REPO");
-    if let Some(settings) = load_settings(args.config.as_deref())? {
+    let repo = context.repos.first().cloned();
+    if let Some(settings) = context.config.settings()? {
         let sources: Vec<_> = (settings.repositories.iter())
             .filter(|each| repo.as_ref().is_none_or(|it| *it == each.name || *it == each.url))
-            .map(|each| StatusSource::configured(&settings, each, report_waiting()))
+            .map(|each| StatusSource::configured(settings, each, report_waiting()))
             .map(|source| source.with_keys(TagKeys::of(&given)).with_identities(&given))
             .collect();
         if !sources.is_empty() {
@@ -172,30 +154,31 @@ pub(crate) fn select_sources(
     }
     // The name of a configured repository must not be taken for a directory that does not exist.
     let is_name = repo.is_some_and(|repo| !repo.contains(['/', '.']) && !Path::new(&repo).exists());
-    let may_use_default = args.config.is_none() && std::env::var_os("LIFEBOAT_CONFIG").is_none();
+    let may_use_default = !context.config.has_flag() && context.config.may_use_default();
     if is_name && may_use_default && is_denied(Path::new(DEFAULT_FILE)) {
-        load_settings(Some(Path::new(DEFAULT_FILE)))?;
+        context.config.default_settings()?;
     }
-    let place = args.place()?;
-    let keys = place.tag_keys(identities)?;
+    let place = context.repository()?;
+    let keys = place.tag_keys()?;
     Ok(vec![StatusSource::unconfigured(place.store).with_keys(keys).with_identities(&given)])
 }
 
 /// For each repository that could not be checked for lack of a permission, the path that needs it.
 type DeniedPaths<'a> = BTreeMap<&'a str, PathBuf>;
 
-fn find_denied<'a>(args: &RepositoryArgs, report: &'a StatusReport) -> DeniedPaths<'a> {
+fn find_denied<'a>(context: &CommandContext, report: &'a StatusReport) -> DeniedPaths<'a> {
     let failed = report.clusters.iter().filter(|it| !it.protected && is_unreadable(it));
     let names: BTreeSet<_> = failed.map(|status| status.repository.as_str()).collect();
     if names.is_empty() {
         return DeniedPaths::new();
     }
-    // A pipe cannot be read again.
-    let file = find_settings_file(args.config.as_deref()).filter(|file| file.is_file());
-    let settings = file.and_then(|file| Settings::load(&file).ok());
+    let settings = context.config.usable_settings();
     let find = |name| {
-        let configured = settings.as_ref().and_then(|settings| settings.repository(name));
-        Some((name, find_denied_path(configured.map_or(name, |it| &it.url), configured)?))
+        let configured = settings.and_then(|settings| settings.repository(name));
+        Some((
+            name,
+            find_denied_path(&context.config, configured.map_or(name, |it| &it.url), configured)?,
+        ))
     };
     names.into_iter().filter_map(find).collect()
 }
@@ -269,7 +252,11 @@ fn render_rows(report: &StatusReport) -> Vec<Vec<String>> {
             status.repository.clone(),
             age(status.restorable_until.map(|point| point.time)),
             age(status.last_backup.map(|backup| backup.finished)),
-            age(status.last_verification),
+            match (status.last_verification, status.last_backup) {
+                // Every backup is verified before it is stored.
+                (None, Some(_)) => "at creation".to_owned(),
+                (time, _) => age(time),
+            },
             drill,
             if kinds.is_empty() { "-".to_owned() } else { kinds.join(" ") },
         ]

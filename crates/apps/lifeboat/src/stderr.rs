@@ -1,10 +1,13 @@
 //! Notes, warnings and errors, which go to stderr: stdout is for results alone.
 
-use crate::control_characters::escape_control_characters;
+use crate::{colour::Tone, control_characters::escape_control_characters};
 use std::{
     fmt,
     io::{self, Write},
-    sync::{Arc, Mutex, PoisonError, Weak},
+    sync::{
+        Arc, Mutex, PoisonError, Weak,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 /// A table that is redrawn in place on the terminal. Other output must neither overwrite it nor be overwritten by it.
@@ -18,6 +21,8 @@ pub(crate) trait LiveTable: Send + Sync {
 
 /// The table that is on the terminal now.
 static LIVE_TABLE: Mutex<Option<Weak<dyn LiveTable>>> = Mutex::new(None);
+
+static IS_SILENT: AtomicBool = AtomicBool::new(false);
 
 /// Keeps later output apart from this table, for as long as it exists.
 pub(crate) fn set_live_table(table: Weak<dyn LiveTable>) {
@@ -38,8 +43,24 @@ fn live_table() -> Option<Arc<dyn LiveTable>> {
 /// Prints `text` and `end`; the macros `stderr_line!` and `stderr_text!` call it. An error is ignored: where nobody reads
 /// stderr, the command goes on all the same.
 pub(crate) fn print(text: fmt::Arguments<'_>, end: &str) {
-    let text = text.to_string();
-    let text = escape_control_characters(&text) + end;
+    write(&(escape_control_characters(&text.to_string()) + end));
+}
+
+/// Prints a line that starts with a coloured label, such as `error:`.
+pub(crate) fn print_labelled(tone: Tone, label: &str, text: &dyn fmt::Display) {
+    let label = tone.paint(label, &io::stderr());
+    write(&format!("{label} {}\n", escape_control_characters(&text.to_string())));
+}
+
+/// Discards all later output, which would garble the line that a shell is completing.
+pub(crate) fn silence() {
+    IS_SILENT.store(true, Ordering::Relaxed);
+}
+
+fn write(text: &str) {
+    if IS_SILENT.load(Ordering::Relaxed) {
+        return;
+    }
     let mut print = || drop(io::stderr().write_all(text.as_bytes()));
     match live_table() {
         Some(table) => table.print_above(&mut print),

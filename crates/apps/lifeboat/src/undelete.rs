@@ -107,7 +107,7 @@ fn parse_time_or_point(text: &str) -> Result<RestorePoint, InvalidTime> {
     match (text.parse::<Moment>(), text.parse::<RestorePoint>()) {
         (Ok(Moment(time)), _) => Ok(RestorePoint::Past(HistoryPoint::Time(time))),
         // Any word could be the start of a backup's name, but is more likely a mistyped time.
-        (Err(error), Ok(RestorePoint::Backup(name))) if name.parse::<BackupId>().is_err() => {
+        (Err(error), Ok(RestorePoint::Backup(name))) if BackupId::parse_short(&name).is_none() => {
             Err(error)
         }
         (Err(error), point) => point.map_err(|_| error),
@@ -154,8 +154,12 @@ impl UndeleteArgs {
     }
 
     #[cfg(not(feature = "operator"))]
-    fn write_through_api(&self, _: &CommandContext, selection: &Selection) -> Result<(), Failure> {
-        self.read_backup(&self.open_states(selection)?.0, selection)?;
+    fn write_through_api(
+        &self,
+        context: &CommandContext,
+        selection: &Selection,
+    ) -> Result<(), Failure> {
+        self.read_backup(&self.open_states(context, selection)?.0, selection)?;
         Err(Failure::new(
             Exit::Usage,
             "this build of lifeboat has no Kubernetes client",
@@ -170,7 +174,7 @@ impl UndeleteArgs {
         directory: &Path,
     ) -> Result<(), Failure> {
         undelete::check_directory(directory)?;
-        let (states, lag) = self.open_states(selection)?;
+        let (states, lag) = self.open_states(context, selection)?;
         let (backup, source) = self.read_backup(&states, selection)?;
         let target = Target::Manifests { directory: directory.display().to_string() };
         let mut plan = undelete::plan(&backup, &Live::default(), false, source, target);
@@ -202,18 +206,22 @@ impl UndeleteArgs {
     }
 
     /// Opens the source without consulting a cluster.
-    fn open_states(&self, selection: &Selection) -> Result<(Vec<State>, Option<Lag>), Failure> {
+    fn open_states(
+        &self,
+        context: &CommandContext,
+        selection: &Selection,
+    ) -> Result<(Vec<State>, Option<Lag>), Failure> {
         let find_lost = async |_: &View, _: &[KeyValue<'_>]| Ok(None);
         block_on(async {
-            let inspector = self.open_source().await?;
+            let inspector = self.open_source(context).await?;
             let read_revision = async || Ok(LiveRevision::NotConsulted);
             let lag = self.wait_for_history(&inspector, read_revision).await?;
             Ok((self.choose_states(&inspector, selection, find_lost).await?.0, lag))
         })
     }
 
-    async fn open_source(&self) -> Result<Inspector, Failure> {
-        let mut inspector = open_for_plan(&self.view).await?;
+    async fn open_source(&self, context: &CommandContext) -> Result<Inspector, Failure> {
+        let mut inspector = open_for_plan(context, &self.view).await?;
         inspector.options.lines = source::LineChoice::Refuse;
         Ok(inspector)
     }
@@ -334,8 +342,8 @@ impl UndeleteArgs {
 }
 
 /// Opens a source whose losses become part of a plan, where they are refused or accepted.
-async fn open_for_plan(view: &ViewArgs) -> Result<Inspector, Failure> {
-    let mut inspector = view.inspector().await?;
+async fn open_for_plan(context: &CommandContext, view: &ViewArgs) -> Result<Inspector, Failure> {
+    let mut inspector = view.inspector(context).await?;
     inspector.options.notices = print_notices_for(PointUse::Consult);
     Ok(inspector)
 }

@@ -1,18 +1,17 @@
 //! The lines of a restore plan that summarise what the restore undoes.
 
 use crate::{
-    backups::{RepositoryArgs, load_settings, require_cluster_name},
     context::CommandContext,
     control_characters::escape_bytes,
     interrupt::{Interrupt, block_on_unless},
     output::escape_to_one_line,
     report::Failure,
 };
-use etcd_live::{Connector, Endpoint, one_line};
+use etcd_live::{Connector, Endpoint};
 use inspect::{LaterSource, LaterState, ObjectNames, Undone, UndoneSearch};
-use repository::ClusterName;
+
 use serde::Serialize;
-use std::{path::Path, time::Duration};
+use std::time::Duration;
 
 /// The time limit if the plan is reviewed before anything happens.
 const REVIEW_LIMIT: Duration = Duration::from_secs(5);
@@ -44,14 +43,9 @@ struct UnreadSource {
 }
 
 impl UndoneLookup {
-    pub(crate) fn new(
-        context: &CommandContext,
-        repository: &RepositoryArgs,
-        cluster: Option<&ClusterName>,
-        is_reviewed: bool,
-    ) -> Self {
+    pub(crate) fn new(context: &CommandContext, is_reviewed: bool) -> Self {
         let limit = if is_reviewed { REVIEW_LIMIT } else { UNATTENDED_LIMIT };
-        Self { live: find_live_cluster(context, repository.config.as_deref(), cluster), limit }
+        Self { live: context.find_live_cluster(), limit }
     }
 
     /// Fails only if it is interrupted.
@@ -68,25 +62,6 @@ impl UndoneLookup {
             unread.map(|(source, reason)| UnreadSource { source, reason }).collect();
         Ok(UndoneSummary { undone: report.undone, undone_unread })
     }
-}
-
-/// Uses `--endpoints`, else the cluster in the config file, else the endpoint variables.
-pub(crate) fn find_live_cluster(
-    context: &CommandContext,
-    config: Option<&Path>,
-    cluster: Option<&ClusterName>,
-) -> Result<Option<(Connector, Vec<Endpoint>)>, String> {
-    let config = load_settings(config).ok().flatten();
-    let config = config.filter(|_| !context.connection.names_endpoints());
-    let name = require_cluster_name(cluster, config.as_ref()).ok();
-    let options = match config.as_ref().zip(name).and_then(|(config, name)| config.cluster(&name)) {
-        Some(cluster) => {
-            Some(settings::connect_options(cluster).map_err(|error| one_line(&error))?)
-        }
-        None => context.connection.listed_cluster().map_err(|failure| failure.error.to_string())?,
-    };
-    let Some((options, endpoints)) = options else { return Ok(None) };
-    Ok(Some((Connector::new(options).map_err(|error| one_line(&error))?, endpoints)))
 }
 
 impl UndoneSummary {

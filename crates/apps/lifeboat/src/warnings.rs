@@ -6,6 +6,7 @@
 //! | that the result is incomplete, or something needs attention | `warning!` | 6 |
 //! | nothing that harms a user who never reads it | `info_line!("note: …")` | 0 |
 
+use crate::{colour::Tone, stderr};
 use std::{
     fmt,
     sync::atomic::{AtomicBool, Ordering},
@@ -16,7 +17,7 @@ static HAS_WARNED: AtomicBool = AtomicBool::new(false);
 /// Prints a warning; the macro `warning!` calls it.
 pub(crate) fn print(text: fmt::Arguments<'_>) {
     record();
-    stderr_line!("warning: {text}");
+    stderr::print_labelled(Tone::Attention, "warning:", &text);
 }
 
 /// Records a warning that the command shows in its own report.

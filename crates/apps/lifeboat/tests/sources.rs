@@ -237,14 +237,77 @@ fn find_file(dir: &Path, start: &str) -> Option<std::path::PathBuf> {
 }
 
 #[test]
-fn backup_name_as_argument_is_refused_with_the_flag_that_selects_it() {
+fn backup_name_is_not_taken_for_an_output_file() {
     let sources = Sources::new();
-    for command in ["restore", "export", "recover run"] {
-        let refused = sources.run(&format!("{command} {BACKUP} --repo repo")).code_is(2);
-        refused.stderr_has(&[&format!("--at {BACKUP}")]);
-    }
+    let refused = sources.run(&format!("export {BACKUP} --repo repo")).code_is(2);
+    refused.stderr_has(&[&format!("--at {BACKUP}")]);
     assert!(!sources.dir.path().join(BACKUP).exists());
     sources.run("restore file.db --repo repo").code_is(2).stderr_has(&["--at"]);
+}
+
+#[test]
+fn every_form_of_a_name_selects_the_same_data_in_every_command() {
+    let sources = Sources::new();
+    sources.run(&format!("keep {BACKUP} --as before-v1.30 --repo repo")).ok();
+    sources.run("history mark calm --at revision:14 --repo repo").ok();
+    for (name, revision) in
+        [(BACKUP, 4), ("4-2026", 4), ("before-v1.30", 4), ("mark:calm", 14), ("calm", 14)]
+    {
+        let hash = sources.assert_point("--repo repo", name, Ok(revision)).unwrap();
+        let restore = format!("restore {name} --repo repo --data-dir out --bump-revision 0");
+        assert_eq!(
+            sources.result_of(&restore, "out/member/snap/db"),
+            Ok((revision, hash)),
+            "{name}"
+        );
+        assert_eq!(
+            sources.last_logged_revision(&format!("{name} --repo repo")),
+            revision,
+            "{name}"
+        );
+        let diff = sources
+            .run(&format!("diff --at revision:{revision} --against {name} --repo repo --json"));
+        assert_eq!(diff.ok().stdout, "", "{name}");
+        for command in ["show", "show --at", "verify", "verify --at"] {
+            let printed = sources.run(&format!("{command} {name} --repo repo")).ok().stdout;
+            assert!(printed.contains(BACKUP), "{command} {name}: {printed}");
+        }
+    }
+    let plan = sources.run("recover plan calm --backup repo --platform talos");
+    assert!(plan.stdout.contains("--at calm"), "{plan}");
+    // A flag may have the same value as the operand.
+    let restore = "restore --data-dir calm calm --repo repo --bump-revision 0";
+    assert_eq!(sources.result_of(restore, "calm/member/snap/db").unwrap().0, 14);
+    sources.run("restore latest --at revision:4 --repo repo").code_is(2);
+}
+
+#[test]
+fn mark_is_never_reduced_to_its_base_backup() {
+    let sources = Sources::new();
+    sources.run("history mark calm --at revision:14 --repo repo").ok();
+    sources.run("keep calm --as pinned --repo repo").code_is(3).stderr_has(&["up to revision 14"]);
+    sources.run("copy calm --to second --no-history --repo repo").code_is(2);
+    sources.run("copy calm --to second --repo repo").ok();
+    sources.assert_point("--repo second", "calm", Ok(14));
+
+    sources.run("verify --all --repo repo").ok();
+    let segment = find_file(&sources.dir.path().join("repo"), "00000000000000000005-").unwrap();
+    let mut bytes = fs::read(&segment).unwrap();
+    bytes[20] ^= 1;
+    fs::write(segment, bytes).unwrap();
+    sources.run(&format!("verify {BACKUP} --repo repo")).ok();
+    sources.run("verify calm --repo repo").code_is(3);
+}
+
+#[test]
+fn name_of_both_a_pin_and_a_mark_is_refused() {
+    let sources = Sources::new();
+    sources.run(&format!("keep {BACKUP} --as calm --repo repo")).ok();
+    sources.run("history mark calm --at revision:14 --repo repo").ok();
+    for command in ["restore calm", "export x.db --at calm", "verify calm"] {
+        sources.run(&format!("{command} --repo repo")).code_is(2).stderr_has(&["mark:calm"]);
+    }
+    sources.assert_point("--repo repo", "mark:calm", Ok(14));
 }
 
 #[test]

@@ -169,9 +169,9 @@ pub enum CodecError {
     /// It cannot be encrypted, or is not what age wrote.
     #[error("{}", describe_seal_error(.object, .source))]
     Seal { object: String, source: SealError },
-    /// None of the identities opens it.
-    #[error("cannot decrypt {object}: it is encrypted to {recipients}", recipients = .recipients.join(", "))]
-    NotForUs { object: String, recipients: Vec<String> },
+    /// None of the identities opens it. `tried` has their public keys.
+    #[error("cannot decrypt {object}: it is encrypted to {}, {}", .recipients.join(", "), describe_tried(.tried))]
+    NotForUs { object: String, recipients: Vec<String>, tried: Vec<String> },
     /// It is not what it should be.
     #[error(
         "checksum mismatch in the {end} of {object}: expected {expected_bytes} bytes with \
@@ -263,9 +263,12 @@ impl Explain for CodecError {
                 advise!("the data is damaged: use another backup, or another copy of this one")
             }
             Self::Seal { source, .. } => source.advice(),
-            Self::NotForUs { .. } => {
+            Self::NotForUs { tried, .. } if tried.is_empty() => {
                 advise!("specify the identity (private key) of one of these recipients" => Identities)
             }
+            Self::NotForUs { .. } => advise!(
+                "find the matching key file (`age-keygen -y FILE` prints its recipient), and specify it" => Identities
+            ),
             Self::Thread(_) => {
                 advise!("raise the thread limit, or stop other processes on this machine")
             }
@@ -550,14 +553,22 @@ fn explain_unopened(
         return CodecError::sealed(object, error);
     };
     let object = object.to_owned();
-    let is_ours = identities.recipients().keys().iter().any(|key| recipients.contains(key));
+    let tried = identities.recipients().keys();
+    let is_ours = tried.iter().any(|key| recipients.contains(key));
     match error {
         SealError::Read(_) | SealError::Write(_) => CodecError::sealed(&object, error),
         error if is_ours && !error.is_damage() => CodecError::sealed(&object, SealError::Header),
         SealError::NotForUs | SealError::NoIdentity => {
-            CodecError::NotForUs { object, recipients: recipients.clone() }
+            CodecError::NotForUs { object, recipients: recipients.clone(), tried }
         }
         error => CodecError::sealed(&object, error),
+    }
+}
+
+fn describe_tried(public_keys: &[String]) -> String {
+    match public_keys {
+        [] => "and no private key was specified".to_owned(),
+        keys => format!("but the private key is the wrong one: it is for {}", keys.join(", ")),
     }
 }
 

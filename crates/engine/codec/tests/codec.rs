@@ -267,13 +267,17 @@ async fn another_valid_object_in_its_place_is_found() {
 async fn who_has_not_the_key_learns_who_has() {
     let folder = Folder::new();
     let expected = folder.put("db.zst.age", b"secret", &encoding(true)).await;
-    for wrong in [Identities::none(), identities(1)] {
+    let other = &identities(1).recipients().keys()[0];
+    for (wrong, cause) in [
+        (Identities::none(), "and no private key was specified".to_owned()),
+        (identities(1), format!("but the private key is the wrong one: it is for {other}")),
+    ] {
         let error = get(&folder.store, "db.zst.age", &expected, &wrong).await.unwrap_err();
         assert!(!error.is_damage());
         let key = &identities(0).recipients().keys()[0];
         assert_eq!(
             error.to_string(),
-            format!("cannot decrypt db.zst.age: it is encrypted to {key}")
+            format!("cannot decrypt db.zst.age: it is encrypted to {key}, {cause}")
         );
     }
 }

@@ -16,6 +16,8 @@ pub enum HistoryError {
     NoHistory { cluster: ClusterName },
     #[error("the history of {cluster} does not have {what}")]
     NoSuchPoint { cluster: ClusterName, what: String },
+    #[error("{name} is ambiguous: it is the name of a mark, and it also selects a backup")]
+    MarkOrBackup { name: String },
     #[error("the current state of {cluster} is still not restorable after {} s: no capture has stored it, or history has no base backup yet", waited.as_secs())]
     NotCaptured { cluster: ClusterName, waited: std::time::Duration },
     #[error("history cannot be read beyond revision {}: {why}", missing.after)]
@@ -96,6 +98,10 @@ impl HistoryError {
             (FailureKind::Damaged, advice.about(point))
         };
         match self {
+            Self::MarkOrBackup { name } => (
+                FailureKind::Settings,
+                advise!("write mark:{} for the mark", "use the backup's full name" => ListBackups).about(name),
+            ),
             Self::NoHistory { .. } => (
                 FailureKind::Failed,
                 advise!(

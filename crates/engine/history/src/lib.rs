@@ -29,6 +29,7 @@ mod lines;
 mod mark;
 mod members;
 mod missing;
+mod names;
 mod other_timelines;
 mod partial_choice;
 mod point;

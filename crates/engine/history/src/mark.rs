@@ -116,6 +116,7 @@ impl HistoryAccess {
     ) -> Result<(Mark, Vec<String>), HistoryError> {
         let (warn, warnings) = std::sync::mpsc::channel();
         let warn = |doubt: Doubt| _ = warn.send(doubt.text);
+        let point = &self.resolve_name(point).await?;
         let chosen = self.choose_point_with_keys(point, keyring, Timestamp::now(), &warn).await?;
         let lines = chosen.several_lines.map(|lines| lines.summarize());
         let warnings: Vec<_> = warnings.try_iter().chain(lines).collect();

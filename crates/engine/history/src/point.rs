@@ -59,9 +59,9 @@ impl TryFrom<Point> for RestorePoint {
             Point::Backup(name) => Ok(Self::Backup(name.clone())),
             // Messages omit a name's leading zeros. With anything shorter, the error is that no
             // backup has this name.
-            Point::Fixed(base, revision) => Ok(match format!("{base:0>37}").parse() {
-                Ok(base) => Self::Fixed(base, *revision),
-                Err(_) => Self::Backup(point.to_string()),
+            Point::Fixed(base, revision) => Ok(match BackupId::parse_short(base) {
+                Some(base) => Self::Fixed(base, *revision),
+                None => Self::Backup(point.to_string()),
             }),
             Point::Mark(name) => {
                 name.parse().map(Self::Mark).map_err(|_| InvalidPoint::Syntax(point.to_string()))

@@ -383,8 +383,7 @@ impl Copier<'_> {
                 lease.commit(&manifest).await?;
             }
         }
-        let include = manifest.include.as_ref().map_or(0, |include| include.object.stored.bytes);
-        Ok(CopyOutcome::Copied { bytes: manifest.object.stored.bytes + include })
+        Ok(CopyOutcome::Copied { bytes: manifest.stored_bytes() })
     }
 
     /// Returns the stored form of `copy`. Tags cover the fields of later releases too, so it is the

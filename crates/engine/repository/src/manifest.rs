@@ -505,6 +505,12 @@ pub struct Verification {
 }
 
 impl Manifest {
+    /// The size that is reported for the backup: its snapshot and its included files, as stored.
+    pub fn stored_bytes(&self) -> u64 {
+        let include = self.include.as_ref().map_or(0, |include| include.object.stored.bytes);
+        self.object.stored.bytes.saturating_add(include)
+    }
+
     /// Returns true if a capture or `history base` created this backup.
     pub fn is_history_base(&self) -> bool {
         // Earlier releases set no flag, but named their replayed bases in this way.

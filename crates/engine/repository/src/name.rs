@@ -110,6 +110,16 @@ impl BackupId {
         Self { at_least, started }
     }
 
+    /// Parses a complete name, with or without its leading zeros.
+    pub fn parse_short(name: &str) -> Option<Self> {
+        format!("{name:0>37}").parse().ok()
+    }
+
+    /// The name without its leading zeros, which selects the backup too.
+    pub fn to_short(self) -> String {
+        format!("{}-{}", self.at_least, self.started.strftime(TIME_FORMAT))
+    }
+
     /// The revision that the snapshot has at least.
     pub fn at_least(self) -> u64 {
         self.at_least

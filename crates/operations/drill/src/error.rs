@@ -138,6 +138,7 @@ impl From<HistoryError> for DrillError {
             }
             HistoryError::Find(_)
             | HistoryError::NoHistory { .. }
+            | HistoryError::MarkOrBackup { .. }
             | HistoryError::NoSuchPoint { .. }
             | HistoryError::AheadOfHistory(_)
             | HistoryError::Unauthenticated { .. }

@@ -34,9 +34,6 @@ pub enum InspectError {
     /// The live cluster cannot be read.
     #[error(transparent)]
     Live(Box<LiveError>),
-    /// The operating system refused the resources for network I/O.
-    #[error("cannot start the I/O runtime")]
-    Runtime(#[source] std::io::Error),
     /// An object is needed, but cannot be read.
     #[error("cannot read {key}")]
     Object {
@@ -82,7 +79,7 @@ impl Explain for InspectError {
         match self {
             Self::Source(error) => error.kind(),
             Self::Live(error) => error.kind(),
-            Self::Runtime(_) | Self::OnNeitherSide(_) => FailureKind::Failed,
+            Self::OnNeitherSide(_) => FailureKind::Failed,
             Self::NotInSnapshot(_)
             | Self::NotKubernetes
             | Self::SeveralPrefixes(_)
@@ -96,7 +93,7 @@ impl Explain for InspectError {
         match self {
             Self::Source(error) => error.advice(),
             Self::Live(error) => error.advice(),
-            Self::Runtime(_) => advise!("check the limit on open files (`ulimit -n`)"),
+
             Self::NotInSnapshot(_) => {
                 advise!("use latest, revision:N, before-delete:KEY or before:KEY@REVISION")
             }

@@ -43,6 +43,8 @@ pub struct VerifyRequest<'a> {
     pub spool_dir: &'a Path,
     /// Which backups are read, and how much history.
     pub scope: VerifyScope,
+    /// Also reads all history, whatever the scope.
+    pub with_all_history: bool,
     /// Limits the scope to backups that started in this period, and omits history.
     pub period: Option<Range<Timestamp>>,
     /// Whether only sizes are compared: nothing is read or recorded.
@@ -69,6 +71,7 @@ impl<'a> VerifyRequest<'a> {
             cluster,
             spool_dir,
             scope,
+            with_all_history: false,
             period: None,
             quick: false,
             allow_checksums_only: false,
@@ -94,7 +97,8 @@ impl<'a> VerifyRequest<'a> {
 
     fn covers_history(&self) -> bool {
         use VerifyScope::{All, Chosen, Newest, Share};
-        self.period.is_none() && matches!(self.scope, Newest | All | Share(_) | Chosen(_))
+        let is_in_scope = matches!(self.scope, Newest | All | Share(_) | Chosen(_));
+        self.with_all_history || self.period.is_none() && is_in_scope
     }
 
     fn lacks_key_for(&self, backup: &ListedBackup) -> bool {
@@ -229,7 +233,7 @@ impl VerifyPlan<'_> {
             return access.verify_names().await.map(|found| report.add_history(found));
         }
         if !self.listing.backups.first().is_some_and(|newest| request.lacks_key_for(newest)) {
-            let again = request.scope == VerifyScope::All;
+            let again = request.with_all_history || request.scope == VerifyScope::All;
             match access.verify(ProofOptions { again, record: request.record }).await {
                 // Encryption was turned on or off, and the history has both kinds of data.
                 Err(error)

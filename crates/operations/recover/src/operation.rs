@@ -28,9 +28,10 @@ use crate::{
     RunError, RunStore, VerifiedCluster,
 };
 use data_dir::StateReport;
-use futures::{FutureExt, future::LocalBoxFuture};
+use futures::future::LocalBoxFuture;
 use hosts::spec::ClusterSpec;
-use std::{fmt, io};
+use runtime::block_on;
+use std::fmt;
 
 /// The result of an operation that works for the front end `F`.
 type Outcome<T, F> = Result<T, RecoveryError<<F as Frontend>::Error>>;
@@ -111,19 +112,10 @@ fn wait<F: Frontend, T>(
 ) -> Outcome<T, F> {
     block_on(async {
         tokio::select! {
-            biased;
-            () = frontend.wait_for_interrupt() => Err(RecoveryError::Interrupted),
-            result = work => result.map_err(Into::into),
-        }
-    })?
-}
-
-/// Runs `work` on this thread. Blocking tasks are not awaited, because a name server may never respond.
-fn block_on<T>(work: impl Future<Output = T>) -> io::Result<T> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let output = runtime.block_on(work.boxed_local());
-    runtime.shutdown_background();
-    Ok(output)
+        biased;
+        () = frontend.wait_for_interrupt() => Err(RecoveryError::Interrupted),
+        result = work => result.map_err(Into::into), }
+    })
 }
 
 /// Stores a confirmed plan as a run, after it has ended the `outdated` run that the plan supersedes.
@@ -151,7 +143,7 @@ fn end_broken_run<F: Frontend>(
 ) -> RecoveryError<F::Error> {
     let is_preempted = error.as_run_error().is_some_and(RunError::is_preempted);
     let is_discarded = !frontend.is_interrupted()
-        && matches!(block_on(run.drop_if_untouched(is_preempted)), Ok(Ok(true)));
+        && matches!(block_on(run.drop_if_untouched(is_preempted)), Ok(true));
     if !is_discarded {
         return error.leaving(run.plan);
     }

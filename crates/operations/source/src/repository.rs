@@ -16,9 +16,7 @@ use history::{
 };
 use jiff::Timestamp;
 use repository::{
-    ClusterName, Repository, RepositoryError,
-    lineage::SeveralLines,
-    listing::{FindError, Target},
+    ClusterName, Repository, RepositoryError, lineage::SeveralLines, listing::FindError,
 };
 use snapshot::DigestRule;
 use std::{fs::File, path::Path, sync::Mutex};
@@ -102,6 +100,7 @@ impl RepositoryPoint {
         let (spool_dir, notices) =
             (options.spool_dir.clone(), options.notices.with_gate(options.on_loss));
         let access = HistoryAccess::new(repository, cluster, identities, spool_dir);
+        let at = &access.resolve_name(at).await?;
 
         // These are read first, so that writes during the wait do not count as missing.
         let others = Box::pin(options.elsewhere.list(&access, at, &notices)).await;
@@ -142,7 +141,7 @@ impl RepositoryPoint {
             }
         }
         doubts.into_iter().for_each(|doubt| notices.emit(doubt.into()));
-        let chosen = found.map_err(explain_other_keys)?;
+        let chosen = found.map_err(|error| explain_other_keys(error, &access.identities))?;
         let of_live = live.and_then(|live| live.compare_auth(at, &chosen));
         let of_live = of_live.into_iter().chain(judge_upload(at, &chosen, live, upload));
         let later = find_furthest(&others, &chosen, at);
@@ -173,11 +172,10 @@ impl RepositoryPoint {
         judge_choice(&self.requested, &self.chosen).into_iter()
     }
 
-    /// Whether the text selects a backup of this cluster: as its name, a prefix of that, or a pin.
+    /// Whether the text selects a backup of this cluster: as its name, a prefix of that, a pin or a mark.
     pub async fn is_backup_name(&self, text: &str) -> Result<bool, HistoryError> {
-        let listing = self.access.repository.backups_by_index(&self.access.cluster).await?;
-        let found = listing.find(&Target::Name(text.to_owned()), Timestamp::now());
-        Ok(matches!(found, Ok(_) | Err(FindError::Ambiguous { .. })))
+        Ok(self.access.find_mark(text).await.is_some()
+            || self.access.has_backup_named(text).await?)
     }
 
     /// The losses that are known so far. A mass deletion is known once the keys are counted.
@@ -215,6 +213,7 @@ impl RepositoryPoint {
         Err(CodecError::NotForUs {
             object: manifest.db_path(),
             recipients: encryption.recipients.clone(),
+            tried: ours,
         })
     }
 
@@ -276,11 +275,12 @@ impl RepositoryPoint {
 }
 
 /// The wrong key authenticates nothing either, but its user needs to hear that it is the wrong one.
-fn explain_other_keys(error: HistoryError) -> HistoryError {
+fn explain_other_keys(error: HistoryError, identities: &Identities) -> HistoryError {
     match error {
         HistoryError::Find(FindError::Unauthenticated(backup)) if backup.has_other_keys => {
             let recipients = backup.manifest.expected_db().recipients;
-            CodecError::NotForUs { object: backup.manifest.db_path(), recipients }.into()
+            let tried = identities.recipients().keys();
+            CodecError::NotForUs { object: backup.manifest.db_path(), recipients, tried }.into()
         }
         error => error,
     }

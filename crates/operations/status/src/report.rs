@@ -174,13 +174,12 @@ pub struct LastBackup {
 impl LastBackup {
     /// Summarises a manifest.
     pub fn new(manifest: &Manifest) -> Self {
-        let include = manifest.include.as_ref().map_or(0, |include| include.object.stored.bytes);
         Self {
             name: manifest.id,
             finished: manifest.data_time(),
             revision: manifest.etcd.revision,
             bytes: manifest.db.bytes,
-            stored_bytes: manifest.object.stored.bytes + include,
+            stored_bytes: manifest.stored_bytes(),
         }
     }
 }

@@ -1,8 +1,7 @@
 //! `confirm --unauthenticated`: accepts backups and history that have no valid tag.
 
-use super::args::{ChosenRepository, IdentityArgs, one_cluster};
 use crate::{
-    context::block_on,
+    context::{ChosenRepository, CommandContext, block_on},
     interrupt::{Interrupt, block_on_unless},
     output::{self, Format},
     report::{Exit, Failure, help},
@@ -12,10 +11,9 @@ use repository::{BackupId, ClusterName, Manifest, adoption::Adoption, history::R
 use serde::Serialize;
 
 /// What the command line asks for.
-pub(super) struct AdoptRequest<'a> {
+pub(super) struct AdoptRequest {
     pub(super) place: ChosenRepository,
-    pub(super) identities: &'a IdentityArgs,
-    pub(super) cluster: Option<&'a ClusterName>,
+
     pub(super) dry_run: bool,
     pub(super) yes: bool,
 }
@@ -30,16 +28,17 @@ struct AdoptionJson<'a> {
     confirmed: bool,
 }
 
-impl AdoptRequest<'_> {
-    pub(super) fn run(self, format: Format) -> Result<(), Failure> {
+impl AdoptRequest {
+    pub(super) fn run(self, context: &CommandContext) -> Result<(), Failure> {
+        let format = context.format;
         // A writer key cannot read the tags of history, so the plan would list all of it.
-        if self.place.configured_identities(self.identities)?.is_empty() {
+        if self.place.configured_identities()?.is_empty() {
             let message = "accepting unauthenticated data requires the private key";
             return Err(Failure::new(Exit::Usage, message, "pass it with --identity FILE"));
         }
         let (repository, cluster, adoption) = block_on(async {
-            let repository = self.place.open(self.identities).await?;
-            let cluster = one_cluster(&repository, self.cluster).await?;
+            let repository = self.place.open().await?;
+            let cluster = context.select_cluster(&repository).await?;
             let listing = repository.backups(&cluster).await?;
             let adoption = repository.find_unauthenticated(&listing).await?;
             // They would count as restorable, although this key cannot decrypt them.

@@ -2,26 +2,19 @@
 
 mod made;
 
-use super::{
-    args::{
-        ChosenRepository, IdentityArgs, RepositoryArgs, load_settings, open_configured,
-        read_cluster_setting, require_cluster_name, setting,
-    },
-    encoding::{EncodingArgs, usage},
-    known,
-};
+use super::{encoding::EncodingArgs, known};
+use crate::context::flags;
 use crate::{
-    context::{CommandContext, block_on},
-    default_config,
+    context::{CommandContext, Setting, ask_for_repository, block_on, find_configured_cluster},
     interrupt::Interrupt,
     loss::on_loss,
     member_data::{RepositoryBackups, StateArgs, refuse_unread_wal},
-    report::{Exit, Failure},
+    report::Failure,
 };
 use advice::OnLoss;
 use backup::{HashKvPolicy, Job, Options, Source, Target};
 use codec::{Identities, Recipients};
-use etcd_live::{Connector, Endpoint};
+
 use repository::{ClusterName, lease::Terms};
 use settings::{ClusterSettings, Settings, Span};
 use snapshot::DigestRule;
@@ -44,25 +37,9 @@ const AGE_HEAD_BYTES: u64 = 32;
 ///   lifeboat backup --repo s3://backups/etcd --cluster prod --recipient age1… \
 ///       --endpoints https://10.0.0.1:2379
 #[derive(Debug, clap::Args)]
-#[command(verbatim_doc_comment, mut_args(IdentityArgs::hide_for_writer))]
+#[command(verbatim_doc_comment)]
+#[command(args(selection_flags()), args(flags::keys_of_writer()))]
 pub(crate) struct BackupArgs {
-    /// Cluster name in the repository [default with a config file: all] [env: LIFEBOAT_CLUSTER]
-    #[arg(long = "cluster", value_name = "NAME")]
-    clusters: Vec<ClusterName>,
-
-    /// Repository directory or URL; repeatable [env: LIFEBOAT_REPO]
-    ///
-    /// If one repository fails, the others still get the backup and the exit code is not 0.
-    #[arg(long = "repo", value_name = "URL")]
-    repos: Vec<String>,
-
-    /// Back up the clusters in this config file [env: LIFEBOAT_CONFIG]
-    ///
-    /// With --repo NAME, only to that repository of the file. Without a repository URL or path, the
-    /// default is /etc/lifeboat/lifeboat.yaml.
-    #[arg(long, value_name = "FILE")]
-    config: Option<PathBuf>,
-
     /// Import a snapshot file instead of a live cluster
     #[arg(long, value_name = "FILE", conflicts_with = "member_dir")]
     from_file: Option<PathBuf>,
@@ -114,10 +91,25 @@ pub(crate) struct BackupArgs {
     encoding: EncodingArgs,
 
     #[command(flatten)]
-    identities: IdentityArgs,
-
-    #[command(flatten)]
     state: StateArgs,
+}
+
+fn selection_flags() -> [clap::Arg; 3] {
+    let repo = flags::repo().action(clap::ArgAction::Append);
+    let config =
+        flags::config().help("Back up the clusters in this config file [env: LIFEBOAT_CONFIG]");
+    [
+        flags::with_details(
+            repo.help("Repository directory or URL; repeatable [env: LIFEBOAT_REPO]"),
+            "If one repository fails, the others still get the backup and the exit code is not 0.",
+        ),
+        flags::with_details(
+            config,
+            "With --repo NAME, only to that repository of the file. Without a repository URL or \
+             path, the default is /etc/lifeboat/lifeboat.yaml.",
+        ),
+        flags::clusters().help("Cluster name in the repository [default with a config file: all] [env: LIFEBOAT_CLUSTER]"),
+    ]
 }
 
 /// `--hash-kv`.
@@ -145,44 +137,38 @@ impl From<HashKv> for HashKvPolicy {
 }
 
 impl BackupArgs {
-    pub(crate) fn run(mut self, context: &CommandContext) -> Result<(), Failure> {
-        if default_config::fallback().is_some() {
-            if self.clusters.is_empty() {
-                self.clusters.extend(read_cluster_setting()?);
-            }
-            self.repos = self.choose_repos(None);
-        }
-        let jobs = match load_settings(self.config.as_deref())? {
-            Some(config) if self.is_by_config() => self.configured_jobs(context, &config)?,
-            config => vec![self.job(context, config.as_ref())?],
+    pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
+        let jobs = match context.config.settings()? {
+            Some(config) if self.is_by_config() => self.configured_jobs(context, config)?,
+            config => vec![self.job(context, config)?],
         };
         let interrupt = Interrupt::watch()?;
         block_on(made::make_backups(context, &jobs, &interrupt))
     }
 
-    /// The backup that another command takes first. `source` is used unless the config file has
-    /// the cluster and the repository.
+    /// The backup that another command takes first. `encoding` and `source` are used unless the config
+    /// file has the cluster and the repository.
     pub(crate) fn default_job(
-        repository: &RepositoryArgs,
-        config: Option<&Settings>,
+        context: &CommandContext,
         cluster: &ClusterName,
+        encoding: Option<&EncodingArgs>,
         source: impl FnOnce() -> Result<Source, Failure>,
     ) -> Result<Job, Failure> {
         use clap::{Args, FromArgMatches};
         // A scheduled backup may be running.
         let defaults =
             Self::augment_args(clap::Command::new("")).get_matches_from(["", "--wait=300s"]);
-        let defaults = Self::from_arg_matches(&defaults).expect("the arguments are valid");
-        let args = Self { repos: repository.repo.iter().cloned().collect(), ..defaults };
-        let configured = config.and_then(|config| Some((config, config.cluster(cluster)?)));
-        let has_repo = |(_, cluster): &(_, &ClusterSettings)| {
-            args.repos.iter().all(|repo| cluster.repositories.contains(repo))
-        };
-        if let Some((config, cluster)) = configured.filter(has_repo) {
-            return args.configured_job(config, cluster, false);
+        let args = Self::from_arg_matches(&defaults).expect("the arguments are valid");
+        let config = context.config.settings()?;
+        let repos = context.repos.flags();
+        if let Some(config) = config
+            && let Some(configured) = config.cluster(cluster)
+            && repos.iter().all(|repo| configured.repositories.contains(repo))
+        {
+            return args.configured_job(context, config, configured, repos, false);
         }
         let targets =
-            vec![args.encoding.make_target(repository.place()?, &args.identities, false)?];
+            vec![encoding.unwrap_or(&args.encoding).make_target(context.repository()?, false)?];
         let options = Options { spool_dir: settings::spool_folder(config), ..Options::default() };
         let options = args.options(options, &targets);
         Ok(Job { cluster: cluster.clone(), source: source()?, targets, options })
@@ -192,23 +178,30 @@ impl BackupArgs {
     ///
     /// A file of settings, if there is one, still says what its names of repositories mean.
     fn job(&self, context: &CommandContext, config: Option<&Settings>) -> Result<Job, Failure> {
-        let cluster = match self.clusters.as_slice() {
-            [] | [_] => require_cluster_name(self.clusters.first(), config)?,
+        let cluster = match context.clusters.all() {
+            [] | [_] => context.cluster_name()?,
             _ => {
-                return Err(usage(
+                return Err(Failure::usage(
                     "backing up multiple clusters requires a config file",
                     "run the command once per cluster, or pass --config FILE",
                 ));
             }
         };
         let configured = config.and_then(|config| config.cluster(&cluster));
-        let repos = self.choose_repos(configured);
-        let mut places = self.places(&repos)?;
+        let repos = match (context.repos.all(), configured) {
+            ([], Some(configured)) => &configured.repositories,
+            (named, _) => named,
+        };
+        if repos.is_empty() {
+            return Err(ask_for_repository());
+        }
+        let places = repos.iter().map(|repo| context.find_repository(Some(repo)));
+        let mut places: Vec<_> = places.collect::<Result<_, _>>()?;
         let mut seen = BTreeSet::new();
         places.retain(|place| seen.insert(place.name.clone()));
         let targets: Vec<_> = places
             .into_iter()
-            .map(|place| self.encoding.make_target(place, &self.identities, self.unencrypted))
+            .map(|place| self.encoding.make_target(place, self.unencrypted))
             .collect::<Result<_, _>>()?;
         let mut options =
             Options { spool_dir: settings::spool_folder(config), ..Options::default() };
@@ -230,7 +223,7 @@ impl BackupArgs {
         config: &Settings,
     ) -> Result<Vec<Job>, Failure> {
         if self.encoding.is_given() || context.connection.names_endpoints() {
-            return Err(usage(
+            return Err(Failure::usage(
                 "endpoint and storage flags cannot be combined with a config file",
                 "omit --endpoints, --recipient, --level and --bandwidth-limit, or pass --repo URL without --config (LIFEBOAT_CONFIG)",
             ));
@@ -238,52 +231,56 @@ impl BackupArgs {
         if let Some(flag) = context.connection.find_option_flag() {
             warning!("{flag} is ignored: the config file sets how to connect");
         }
-        for name in &self.clusters {
+        let names = select(context, &context.clusters).iter().map(|name| name.parse());
+        let clusters: Vec<ClusterName> = names.collect::<Result<_, _>>()?;
+        for name in &clusters {
             find_configured_cluster(config, name)?;
         }
-        if self.clusters.is_empty()
-            && let Some(name) = setting(None, "LIFEBOAT_CLUSTER")
+        if clusters.is_empty()
+            && let Some(name) = context.clusters.first()
             && config.clusters.iter().any(|cluster| cluster.name.as_str() != name)
         {
             warning!("LIFEBOAT_CLUSTER is ignored with --config; pass --cluster");
         }
-        let meant =
-            |c: &&ClusterSettings| self.clusters.is_empty() || self.clusters.contains(&c.name);
+        let repos = select(context, &context.repos);
+        let meant = |c: &&ClusterSettings| clusters.is_empty() || clusters.contains(&c.name);
         config
             .clusters
             .iter()
             .filter(meant)
-            .map(|cluster| self.configured_job(config, cluster, true))
+            .map(|cluster| self.configured_job(context, config, cluster, repos, true))
             .collect()
     }
 
     fn configured_job(
         &self,
+        context: &CommandContext,
         config: &Settings,
         cluster: &ClusterSettings,
+        repos: &[String],
         may_read_volume: bool,
     ) -> Result<Job, Failure> {
-        let meant = |name: &&String| self.repos.is_empty() || self.repos.contains(name);
+        let meant = |name: &&String| repos.is_empty() || repos.contains(name);
         let mut targets = Vec::new();
         for name in cluster.repositories.iter().filter(meant) {
             let named = config.repository(name).expect("the config file was checked");
-            let place = open_configured(named)?;
+            let place = context.configured_repository(named)?;
             let mut encoding =
                 place.settings.as_ref().map(|it| it.encoding.clone()).unwrap_or_default();
             if self.unencrypted && config.omits_recipients(named) {
                 encoding.recipients = Recipients::none();
             }
-            targets.push(place.into_target(encoding, &self.identities, self.unencrypted)?);
+            targets.push(place.into_target(encoding, self.unencrypted)?);
         }
         if targets.is_empty() {
             let message =
                 format!("cluster {} has no such repository in the config file", cluster.name);
-            return Err(usage(
+            return Err(Failure::usage(
                 message,
                 "pass one of the cluster's repositories with --repo, or omit --repo",
             ));
         }
-        let (connector, endpoints) = connect_as_configured(cluster)?;
+        let (connector, endpoints) = context.connect_as_configured(cluster)?;
         // Members can be compared only with a snapshot that is streamed from etcd.
         let source = if may_read_volume && matches!(self.hash_kv, None | Some(HashKv::Skip)) {
             jobs::configured_source(cluster, connector, endpoints)
@@ -312,30 +309,18 @@ impl BackupArgs {
             return Ok(Source::File {
                 path: path.clone(),
                 digest,
-                identities: self.identities_for(path)?,
+                identities: read_identities_for(context, path)?,
             });
         }
         if let Some(data_dir) = &self.from_data_dir {
             let mut member = self.state.choose_state(data_dir, self.wal_dir.clone())?;
-            let first = RepositoryArgs { repo: first_repo.cloned(), config: self.config.clone() };
-            member.backups =
-                RepositoryBackups::if_named(&first, Some(cluster), &self.identities, spool);
-            let member = self.state.bases.add_to(member, &self.identities, spool)?;
+            let first = context.with_repo(first_repo.cloned()).with_cluster(Some(cluster));
+            member.backups = RepositoryBackups::if_named(&first, spool);
+            let member = self.state.bases.add_to(member, &context.keys, spool)?;
             return Ok(Source::DataDir { member, on_loss: crate::loss::on_loss() });
         }
-        let connector = Connector::new(context.connection.connect_options()?)?;
-        Ok(Source::Live { connector, endpoints: context.connection.endpoints()? })
-    }
-
-    /// What decrypts the file; no passphrase is asked for if age has not encrypted it.
-    fn identities_for(&self, path: &Path) -> Result<Identities, Failure> {
-        let mut head = Vec::new();
-        // A file that cannot be read is told of by who reads all of it.
-        let _ = std::fs::File::open(path)
-            .and_then(|file| file.take(AGE_HEAD_BYTES).read_to_end(&mut head));
-        let is_age =
-            head.starts_with(b"age-encryption.org/") || head.starts_with(b"-----BEGIN AGE");
-        if is_age { self.identities.read() } else { Ok(Identities::none()) }
+        let (connector, endpoints) = context.connect_by_flags()?;
+        Ok(Source::Live { connector, endpoints })
     }
 
     /// Options, where flags have the last word.
@@ -355,89 +340,19 @@ impl BackupArgs {
             ..base
         }
     }
-
-    /// The repositories from the flags, else from the variable, else those of the configured
-    /// cluster.
-    fn choose_repos(&self, configured: Option<&ClusterSettings>) -> Vec<String> {
-        let mut repos = self.repos.clone();
-        if repos.is_empty() {
-            repos.extend(setting(None, "LIFEBOAT_REPO"));
-        }
-        match configured {
-            Some(cluster) if repos.is_empty() => cluster.repositories.clone(),
-            _ => repos,
-        }
-    }
-
-    fn places(&self, repos: &[String]) -> Result<Vec<ChosenRepository>, Failure> {
-        if repos.is_empty() {
-            return Err(usage(
-                "no repository specified",
-                "pass --repo DIR|URL or set LIFEBOAT_REPO; on an etcd host, `lifeboat init` sets a default",
-            ));
-        }
-        let named = RepositoryArgs { repo: None, config: self.config.clone() };
-        repos.iter().map(|repo| named.place_of(Some(repo))).collect()
-    }
 }
 
-pub(crate) fn find_configured_cluster<'c>(
-    config: &'c Settings,
-    name: &ClusterName,
-) -> Result<&'c ClusterSettings, Failure> {
-    config.cluster(name).ok_or_else(|| {
-        usage(
-            format!("the config file has no cluster {name}"),
-            "correct --cluster (LIFEBOAT_CLUSTER), or add the cluster to the config file",
-        )
-    })
+/// With a config file that the user has named, only flags narrow the backups down.
+fn select<'a>(context: &CommandContext, setting: &'a Setting<String>) -> &'a [String] {
+    if context.config.is_fallback() { setting.all() } else { setting.flags() }
 }
 
-/// Reports variables that specify other endpoints than the config file, which takes precedence.
-fn check_endpoint_variables(cluster: &ClusterSettings) -> Result<(), Failure> {
-    fn address(endpoint: &str) -> String {
-        let endpoint = endpoint.trim().trim_matches(['"', '\'']).trim_end_matches('/');
-        endpoint.split_once("://").map_or(endpoint, |(_, address)| address).replace(['[', ']'], "")
-    }
-    let is_other = |given: String| {
-        !given.is_empty() && cluster.endpoints.iter().all(|known| address(known) != given)
-    };
-    let differs = |variable: &&str| {
-        setting(None, variable).is_some_and(|list| list.split(',').map(address).any(is_other))
-    };
-    let describe = |variable| {
-        format!(
-            "{variable} differs from the endpoints of cluster {} in the config file",
-            cluster.name
-        )
-    };
-    match ["LIFEBOAT_DISCOVERY_SRV", "LIFEBOAT_ENDPOINTS"].into_iter().find(differs) {
-        // Following the variable could store another cluster's data under this cluster's name.
-        Some(variable) if default_config::fallback().is_some() => {
-            let help = format!(
-                "unset {variable}, or pass --repo URL and --cluster NAME to back up another cluster"
-            );
-            return Err(usage(describe(variable), help));
-        }
-        Some(variable) => warning!("{}, and is ignored", describe(variable)),
-        // Many shell profiles on etcd hosts export this one.
-        None if differs(&"ETCDCTL_ENDPOINTS") => {
-            info_line!("note: {}, and is ignored", describe("ETCDCTL_ENDPOINTS"));
-        }
-        None => {}
-    }
-    Ok(())
-}
-
-pub(crate) fn connect_as_configured(
-    cluster: &ClusterSettings,
-) -> Result<(Connector, Vec<Endpoint>), Failure> {
-    check_endpoint_variables(cluster)?;
-    settings::connect_to_cluster(cluster).map_err(|error| {
-        let message = format!(
-            "cannot connect to cluster {} with the settings in the config file",
-            cluster.name
-        );
-        Failure::caused(Exit::Usage, message, &error, "correct the cluster's connection settings")
-    })
+/// What decrypts the file; no passphrase is asked for if age has not encrypted it.
+fn read_identities_for(context: &CommandContext, path: &Path) -> Result<Identities, Failure> {
+    let mut head = Vec::new();
+    // A file that cannot be read is told of by who reads all of it.
+    let _ =
+        std::fs::File::open(path).and_then(|file| file.take(AGE_HEAD_BYTES).read_to_end(&mut head));
+    let is_age = head.starts_with(b"age-encryption.org/") || head.starts_with(b"-----BEGIN AGE");
+    if is_age { context.keys.read() } else { Ok(Identities::none()) }
 }

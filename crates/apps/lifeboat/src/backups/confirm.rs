@@ -1,12 +1,7 @@
 //! `confirm`: accepts the data of the running cluster.
 
-use super::{
-    adopt::AdoptRequest,
-    args::{IdentityArgs, RepositoryArgs, load_settings, one_cluster, require_cluster_name},
-    backup::BackupArgs,
-    encoding::EncodingArgs,
-    events::Show,
-};
+use super::{adopt::AdoptRequest, backup::BackupArgs, encoding::EncodingArgs, events::Show};
+use crate::context::flags;
 use crate::{
     context::{CommandContext, block_on},
     interrupt::{Interrupt, block_on_unless},
@@ -15,7 +10,7 @@ use crate::{
 };
 use advice::advise;
 use backup::{Event, Job, Source, TargetReport, Watcher};
-use etcd_live::Connector;
+
 use jiff::Timestamp;
 use repository::{
     BackupId, ClusterName, Repository,
@@ -35,12 +30,9 @@ use units::Revision;
 /// Example:
 ///   lifeboat confirm --repo s3://backups/etcd --cluster prod --dry-run
 #[derive(Debug, clap::Args)]
-#[command(verbatim_doc_comment, mut_args(IdentityArgs::hide_for_writer))]
+#[command(verbatim_doc_comment)]
+#[command(args(flags::repository()), arg(flags::cluster()), args(flags::keys_of_writer()))]
 pub(crate) struct ConfirmArgs {
-    /// Cluster name, if there are several [env: LIFEBOAT_CLUSTER]
-    #[arg(long, value_name = "NAME")]
-    cluster: Option<ClusterName>,
-
     /// Instead, accept the stored backups and history that are not authenticated
     ///
     /// Needs the private key, but no running cluster.
@@ -52,17 +44,11 @@ pub(crate) struct ConfirmArgs {
     dry_run: bool,
 
     /// Skip the confirmation prompt
-    #[arg(long)]
+    #[arg(long, short = 'y')]
     yes: bool,
 
     #[command(flatten)]
-    repository: RepositoryArgs,
-
-    #[command(flatten)]
     encoding: EncodingArgs,
-
-    #[command(flatten)]
-    identities: IdentityArgs,
 }
 
 #[derive(Serialize)]
@@ -103,20 +89,15 @@ struct OpenQuestion {
 
 impl ConfirmArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
-        self.identities.require_check()?;
+        context.keys.require_check()?;
         if self.unauthenticated {
-            let request = AdoptRequest {
-                place: self.repository.place()?,
-                identities: &self.identities,
-                cluster: self.cluster.as_ref(),
-                dry_run: self.dry_run,
-                yes: self.yes,
-            };
-            return request.run(context.format);
+            let request =
+                AdoptRequest { place: context.repository()?, dry_run: self.dry_run, yes: self.yes };
+            return request.run(context);
         }
         let job = block_on(self.prepare_backup(context))?;
         let interrupt = Interrupt::watch()?;
-        let mut found = block_on(self.examine(&job, &interrupt))?;
+        let mut found = block_on(self.examine(context, &job, &interrupt))?;
         let is_json = context.format == Format::Json;
         match is_json {
             true => stderr_text!("{}", found.describe()),
@@ -126,7 +107,7 @@ impl ConfirmArgs {
             if !self.yes {
                 crate::confirm::confirm_unless(Some(&interrupt))?;
             }
-            block_on_unless(Some(&interrupt), found.store())?;
+            block_on_unless(Some(&interrupt), found.store(context))?;
             found.confirmed = true;
             if found.repositories.iter().any(|question| question.has_copy) {
                 info_line!(
@@ -146,20 +127,17 @@ impl ConfirmArgs {
     }
 
     async fn prepare_backup(&self, context: &CommandContext) -> Result<Job, Failure> {
-        let config = load_settings(self.repository.config.as_deref())?;
-        let cluster = match require_cluster_name(self.cluster.as_ref(), config.as_ref()) {
+        let cluster = match context.cluster_name() {
             Ok(cluster) => cluster,
-            Err(_) => {
-                one_cluster(&Repository::open(self.repository.place()?.store).await?, None).await?
-            }
+            Err(_) => context.open_cluster().await?.2,
         };
         let mut uses_flags = false;
         let source = || {
             uses_flags = true;
-            let connector = Connector::new(context.connection.connect_options()?)?;
-            Ok(Source::Live { connector, endpoints: context.connection.endpoints()? })
+            let (connector, endpoints) = context.connect_by_flags()?;
+            Ok(Source::Live { connector, endpoints })
         };
-        let mut job = BackupArgs::default_job(&self.repository, config.as_ref(), &cluster, source)?;
+        let mut job = BackupArgs::default_job(context, &cluster, Some(&self.encoding), source)?;
         if !uses_flags && context.connection.names_endpoints() {
             return Err(Failure::new(
                 Exit::Usage,
@@ -169,20 +147,25 @@ impl ConfirmArgs {
                 "omit --endpoints, or also pass --repo URL",
             ));
         }
-        if self.encoding.is_given() || !self.identities.identities.is_empty() {
-            let place = self.repository.place()?;
-            job.targets = vec![self.encoding.make_target(place, &self.identities, false)?];
+        if !uses_flags && (self.encoding.is_given() || context.keys.files.has_flag()) {
+            let place = context.repository()?;
+            job.targets = vec![self.encoding.make_target(place, false)?];
         }
         Ok(job)
     }
 
-    async fn examine(&self, job: &Job, interrupt: &Interrupt) -> Result<Confirmation, Failure> {
+    async fn examine(
+        &self,
+        context: &CommandContext,
+        job: &Job,
+        interrupt: &Interrupt,
+    ) -> Result<Confirmation, Failure> {
         let mut opened = Vec::new();
         for target in &job.targets {
             let repository = interrupt.cut_short(async {
                 let repository = target.open_repository().await?;
                 // A mistyped name must not start the backups of a new cluster.
-                one_cluster(&repository, Some(&job.cluster)).await?;
+                context.with_cluster(Some(&job.cluster)).select_cluster(&repository).await?;
                 Ok(repository)
             });
             opened.push(repository.await?);
@@ -312,12 +295,12 @@ impl Confirmation {
     }
 
     /// Stores the confirmation, and checks that it has left one line.
-    async fn store(&self) -> Result<(), Failure> {
+    async fn store(&self, context: &CommandContext) -> Result<(), Failure> {
         let cluster = &self.cluster;
         let now = Timestamp::now();
         for OpenQuestion { opened, backup, .. } in &self.repositories {
             let id = backup.expect("only a dry run takes no backup");
-            opened.note_began_anew(cluster, id, std::env::var("USER").ok(), now).await?;
+            opened.note_began_anew(cluster, id, context.variables.text("USER"), now).await?;
             // If this fails, the next prune releases the points before the confirmed losses.
             let _ = opened.hold_losses(cluster, now).await;
         }

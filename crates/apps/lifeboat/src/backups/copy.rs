@@ -1,15 +1,17 @@
 //! `copy`: backups and history into a second repository.
 
 use super::{
-    args::{BackupFilter, ChosenRepository, IdentityArgs, RepositoryArgs},
-    encoding::{EncodingArgs, usage},
+    encoding::EncodingArgs,
     events::tell_new_repository,
     history::rewritten::report_copied,
     known,
     list::{unreadable_failure, warn_fallen},
+    named::{BackupNames, NamedBackups},
+    period::PeriodArgs,
 };
+use crate::context::flags;
 use crate::{
-    context::{CommandContext, block_on},
+    context::{ChosenRepository, CommandContext, block_on},
     interrupt::Interrupt,
     loss::require_acceptance,
     output::{self, Format, humanize_bytes},
@@ -36,23 +38,26 @@ use std::sync::Arc;
 ///
 /// Data is verified as it is copied. Existing backups are skipped, so rerun the
 /// command to resume. Pass --recipient to encrypt the copies with other keys.
-/// History is included unless you name individual backups.
+/// History is included unless you name individual backups; a mark includes it.
 ///
 /// Example:
 ///   lifeboat copy --repo /var/backups/etcd --to s3://archive/etcd --all
 #[derive(Debug, clap::Args)]
-#[command(verbatim_doc_comment, mut_args(IdentityArgs::hide_for_writer))]
+#[command(verbatim_doc_comment)]
+#[command(args(flags::repository()), arg(flags::clusters()), args(flags::keys_of_writer()))]
+#[command(mut_arg("operands", |operand| {
+    operand.required_unless_present_any(["at", "all", "since", "until"])
+}))]
 pub(crate) struct CopyArgs {
-    /// Backup name or name prefix, `latest`, `revision:N` or `time:TIME`
-    #[arg(value_name = "BACKUP", required_unless_present_any = ["all", "since", "until"])]
-    targets: Vec<Target>,
+    #[command(flatten)]
+    backups: BackupNames,
 
     /// Destination repository; created if it does not exist
     #[arg(long, value_name = "URL")]
     to: String,
 
     /// Copy all backups
-    #[arg(long, conflicts_with = "targets")]
+    #[arg(long, conflicts_with = "backups")]
     all: bool,
 
     /// Read each copy back before committing it
@@ -68,32 +73,28 @@ pub(crate) struct CopyArgs {
     pins: bool,
 
     #[command(flatten)]
-    filter: BackupFilter,
+    filter: PeriodArgs,
 
     #[command(flatten)]
     encoding: EncodingArgs,
-
-    #[command(flatten)]
-    identities: IdentityArgs,
-
-    #[command(flatten)]
-    repository: RepositoryArgs,
 }
 
 impl CopyArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
-        super::args::warn_future_targets(&self.targets);
-        self.identities.require_check()?;
-        let place = self.repository.place()?;
-        let to = self.repository.place_of(Some(&self.to))?;
+        self.backups.warn_of_future();
+        context.keys.require_check()?;
+        let place = context.repository()?;
+        let mut to = context.find_repository(Some(&self.to))?;
+        // `--identity` is the key of the source.
+        to.keys = context.keys.with_only(None);
         let options = self.options(&place, &to)?;
         let interrupt = Interrupt::watch()?;
         block_on(async {
-            let from = place.open(&self.identities).await?;
-            let mut keys = to.tag_keys(&IdentityArgs::default())?;
+            let from = place.open().await?;
+            let mut keys = to.tag_keys()?;
             keys.extend(from.keys());
             if to.store.url() == from.store().url() {
-                return Err(usage(
+                return Err(Failure::usage(
                     "the source and destination are the same repository",
                     "pass a different repository with --to",
                 ));
@@ -110,11 +111,21 @@ impl CopyArgs {
                 tell_new_repository(to.store().url());
             }
             let mut failure = None;
-            for cluster in self.filter.clusters(&from).await? {
+            for cluster in context.select_clusters(&from).await? {
+                let NamedBackups { targets, later_marks } =
+                    self.backups.resolve(&from, &cluster).await?;
+                if let Some(mark) =
+                    later_marks.first().filter(|_| self.no_history || self.filter.until.is_some())
+                {
+                    return Err(Failure::usage(
+                        format!("{mark}, so its history must be copied"),
+                        "omit --no-history and --until",
+                    ));
+                }
                 let listing = from.backups(&cluster).await?;
-                let mut ids = select_backups(&listing, &self.targets, |at| self.filter.covers(at))?;
-                require_acceptance(&list_skipped(&listing, &self.targets))?;
-                if self.targets.contains(&Target::Newest) {
+                let mut ids = select_backups(&listing, &targets, |at| self.filter.covers(at))?;
+                require_acceptance(&list_skipped(&listing, &targets))?;
+                if targets.contains(&Target::Newest) {
                     add_other_lines(&listing, &mut ids);
                     warn_fallen(
                         listing.fallen_revision(Timestamp::now()).as_ref(),
@@ -122,11 +133,12 @@ impl CopyArgs {
                     );
                 }
                 // What was asked for by name was found; of all others, none is left out in silence.
-                if self.targets.is_empty() {
+                if targets.is_empty() {
                     failure = failure.or(unreadable_failure(&listing));
                     super::list::warn_unauthenticated(&listing, "was not copied");
                 }
-                let options = self.encrypt_plain_backups(options.clone(), &listing, &ids)?;
+                let options =
+                    self.encrypt_plain_backups(context, options.clone(), &listing, &ids)?;
                 let report =
                     unless_interrupted(&interrupt, copy(&from, &to, &cluster, &ids, &options))
                         .await??;
@@ -145,7 +157,7 @@ impl CopyArgs {
                     warning!("in {}: {loss}", to.store().url());
                     stderr_line!("help: run `lifeboat status` on that repository");
                 }
-                if self.targets.is_empty()
+                if (targets.is_empty() || !later_marks.is_empty())
                     && !self.no_history
                     && failed.as_ref().is_none_or(|failed| failed.exit != Exit::Unreachable)
                 {
@@ -173,6 +185,7 @@ impl CopyArgs {
     /// If copies would be unencrypted although a key is given, encrypts them to that key.
     fn encrypt_plain_backups(
         &self,
+        context: &CommandContext,
         mut options: CopyOptions,
         listing: &Listing,
         ids: &[BackupId],
@@ -182,9 +195,9 @@ impl CopyArgs {
             && selected.any(|backup| backup.manifest.encryption.is_none())
         {
             let mut encoding = self.encoding.read()?;
-            let identities = self.identities.read()?;
+            let identities = context.keys.read()?;
             encoding.recipients =
-                encoding.recipients.or_identities(false, || self.identities.read())?;
+                encoding.recipients.or_identities(false, || context.keys.read())?;
             if encoding.is_encrypted() {
                 options.storage = CopyStorage::Anew { encoding, identities };
             }
@@ -202,7 +215,7 @@ impl CopyArgs {
             _ if self.encoding.names_recipients() => Some(self.encoding.read()?),
             Some(settings) => {
                 let mut encoding = settings.encoding.clone();
-                let read = || to.configured_identities(&IdentityArgs::default());
+                let read = || to.configured_identities();
                 encoding.recipients =
                     encoding.recipients.or_identities(settings.may_expose, read)?;
                 // Only `unencrypted` makes a copy decrypt the originals.
@@ -213,9 +226,9 @@ impl CopyArgs {
         let storage = match encoding {
             Some(mut encoding) => {
                 encoding.tag_keys.extend(&self.encoding.read()?.tag_keys);
-                encoding.tag_keys.extend(&to.tag_keys(&IdentityArgs::default())?);
-                encoding.tag_keys.extend(&from.tag_keys(&self.identities)?);
-                let identities = from.configured_identities(&self.identities)?;
+                encoding.tag_keys.extend(&to.tag_keys()?);
+                encoding.tag_keys.extend(&from.tag_keys()?);
+                let identities = from.configured_identities()?;
                 CopyStorage::Anew { encoding, identities }
             }
             None => CopyStorage::AsIs,

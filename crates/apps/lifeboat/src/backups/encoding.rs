@@ -1,7 +1,6 @@
 //! The flags that say how objects are stored.
 
-use super::args::{ChosenRepository, IdentityArgs};
-use crate::report::{Exit, Failure};
+use crate::{context::ChosenRepository, report::Failure};
 use codec::{Bandwidth, Encoding, LEVEL_DEFAULT, Recipients};
 use std::path::PathBuf;
 
@@ -44,7 +43,7 @@ impl EncodingArgs {
     pub(crate) fn make_target(
         &self,
         place: ChosenRepository,
-        identities: &IdentityArgs,
+
         unencrypted: bool,
     ) -> Result<backup::Target, Failure> {
         let settings = place.settings.as_ref().filter(|_| !unencrypted);
@@ -56,7 +55,7 @@ impl EncodingArgs {
         if let Some(settings) = settings.filter(|_| !encoding.is_encrypted()) {
             encoding.recipients = settings.encoding.recipients.clone();
         }
-        place.into_target(encoding, identities, unencrypted)
+        place.into_target(encoding, unencrypted)
     }
 
     pub(crate) fn read(&self) -> Result<Encoding, Failure> {
@@ -104,18 +103,18 @@ impl ChosenRepository {
     pub(super) fn into_target(
         self,
         mut encoding: Encoding,
-        identities: &IdentityArgs,
+
         unencrypted: bool,
     ) -> Result<backup::Target, Failure> {
-        identities.require_check()?;
+        self.keys.require_check()?;
         let may_expose = unencrypted || self.settings.as_ref().is_some_and(|it| it.may_expose);
         // A repository that is named by its URL does not take the config file's encryption.
         let read_identities = || match self.settings {
-            Some(_) => self.configured_identities(identities),
-            None => identities.read(),
+            Some(_) => self.configured_identities(),
+            None => self.keys.read(),
         };
         encoding.recipients = encoding.recipients.or_identities(may_expose, read_identities)?;
-        let given = std::mem::replace(&mut encoding.tag_keys, self.tag_keys(identities)?);
+        let given = std::mem::replace(&mut encoding.tag_keys, self.tag_keys()?);
         encoding.tag_keys.extend(&given);
         encoding.fit_writer_keys(may_expose)?;
         let Self { name, store, settings, .. } = self;
@@ -133,9 +132,4 @@ impl ChosenRepository {
         }
         Ok(backup::Target { name, store, encoding, may_expose })
     }
-}
-
-/// A usage error of these commands.
-pub(crate) fn usage(message: impl Into<String>, help: impl Into<String>) -> Failure {
-    Failure::new(Exit::Usage, message, help)
 }

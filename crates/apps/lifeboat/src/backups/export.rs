@@ -3,9 +3,7 @@
 
 mod rewritten;
 
-use super::{
-    args::spool_dir, encoding::usage, events::Show, restore::name_next_backup, show::plural,
-};
+use super::{events::Show, restore::name_next_backup, show::plural};
 use crate::{
     commands::findings::print_finding,
     context::{CommandContext, block_on},
@@ -123,12 +121,12 @@ impl ExportedJson {
 impl ExportArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
         if self.is_for_stdout() && io::stdout().is_terminal() {
-            return Err(usage(
+            return Err(Failure::usage(
                 "refusing to write a snapshot to a terminal",
                 "specify an output file, or redirect stdout",
             ));
         }
-        let spool = spool_dir(self.spool_dir.as_ref(), &self.source_args.repository)?;
+        let spool = context.spool_dir(self.spool_dir.as_ref())?;
         export::remove_leftovers(&spool);
         self.check_arguments()?;
         // Signals are not watched yet: a passphrase may be asked for, and no file has a name.
@@ -142,7 +140,7 @@ impl ExportArgs {
             report_files(included, self.include_to.is_some());
         }
         if self.include_to.is_some() && files.is_none() {
-            return Err(usage(
+            return Err(Failure::usage(
                 "--include-to found no files: with --from, only a local k0s or OpenShift backup has any",
                 "omit --include-to, or download the backup first",
             ));
@@ -157,7 +155,7 @@ impl ExportArgs {
             return Ok(());
         }
         let export = selection().render(&Verb::Export.with(["snapshot.db", "--at", &out]));
-        Err(usage(
+        Err(Failure::usage(
             format!("{out} is a restore point, but the argument of export is the output file"),
             format!("to export that point, run `{export}`; to name the file so, write ./{out}"),
         ))
@@ -169,17 +167,26 @@ impl ExportArgs {
         if !self.is_for_stdout() {
             self.target().check()?;
         } else if self.format.is_some() {
-            return Err(usage("--format cannot write to stdout", "specify an output path"));
+            return Err(Failure::usage(
+                "--format cannot write to stdout",
+                "specify an output path",
+            ));
         }
         if let Some(root) = self.files_from.as_ref().filter(|root| !root.is_dir()) {
             let message = format!("--files-from {} is not a directory", root.display());
-            return Err(usage(message, "specify the root of a host's file tree, such as /"));
+            return Err(Failure::usage(
+                message,
+                "specify the root of a host's file tree, such as /",
+            ));
         }
         let Some(directory) = &self.include_to else { return Ok(()) };
         let (out, files) = (std::path::absolute(&self.file)?, std::path::absolute(directory)?);
         if out.starts_with(&files) || files.starts_with(&out) {
             let message = "the output and --include-to must not be inside each other";
-            return Err(usage(message, "specify another directory for the included files"));
+            return Err(Failure::usage(
+                message,
+                "specify another directory for the included files",
+            ));
         }
         Ok(check_absent_or_empty(directory).map_err(FetchError::from)?)
     }

@@ -8,13 +8,14 @@ pub(super) mod proof;
 pub(super) mod rewritten;
 mod status;
 
-use super::{
-    args::{ChosenRepository, IdentityArgs, RepositoryArgs, one_cluster, spool_dir},
-    encoding::EncodingArgs,
+use super::encoding::EncodingArgs;
+use crate::context::flags;
+use crate::{
+    context::{ChosenRepository, CommandContext},
+    report::Failure,
 };
-use crate::{context::CommandContext, report::Failure};
 use history::HistoryAccess;
-use repository::ClusterName;
+
 use std::path::PathBuf;
 
 /// Continuous backup for point-in-time recovery (PITR)
@@ -45,12 +46,8 @@ impl HistoryCommand {
 
 // The flags of the commands that add to a cluster's history.
 #[derive(Debug, clap::Args)]
-#[command(mut_args(IdentityArgs::hide_for_writer))]
+#[command(args(flags::repository()), arg(flags::cluster()), args(flags::keys_of_writer()))]
 struct WriteArgs {
-    /// Cluster name in the repository [env: LIFEBOAT_CLUSTER]
-    #[arg(long, value_name = "NAME")]
-    cluster: Option<ClusterName>,
-
     /// Directory for pending uploads and temporary files [default: $TMPDIR] [env:
     /// LIFEBOAT_SPOOL_DIR]
     #[arg(long, value_name = "DIR")]
@@ -61,29 +58,25 @@ struct WriteArgs {
     unencrypted: bool,
 
     #[command(flatten)]
-    repository: RepositoryArgs,
-
-    #[command(flatten)]
-    identities: IdentityArgs,
-
-    #[command(flatten)]
     encoding: EncodingArgs,
 }
 
 impl WriteArgs {
     fn target(&self, place: ChosenRepository) -> Result<backup::Target, Failure> {
-        self.encoding.make_target(place, &self.identities, self.unencrypted)
+        self.encoding.make_target(place, self.unencrypted)
     }
 
     /// Opens history that is there already.
-    async fn open(&self) -> Result<(HistoryAccess, backup::Target), Failure> {
-        let place = self.repository.place()?;
-        let repository = place.open(&self.identities).await?;
+    async fn open(
+        &self,
+        context: &CommandContext,
+    ) -> Result<(HistoryAccess, backup::Target), Failure> {
+        let (place, repository, cluster) = context.open_cluster().await?;
         let access = HistoryAccess {
-            cluster: one_cluster(&repository, self.cluster.as_ref()).await?,
+            cluster,
             repository,
-            identities: place.configured_identities(&self.identities)?,
-            spool_dir: spool_dir(self.spool_dir.as_ref(), &self.repository)?,
+            identities: place.configured_identities()?,
+            spool_dir: context.spool_dir(self.spool_dir.as_ref())?,
         };
         let target = self.target(place)?;
         backup::refuse_to_expose(&access.cluster, &target).await?;

@@ -1,9 +1,10 @@
 //! `keep`: pins, which hold backups whatever the policy says.
 
 use super::{
-    args::{IdentityArgs, RepositoryArgs, one_cluster},
     list::warn_fallen,
+    named::{BackupNames, only_one},
 };
+use crate::context::flags;
 use crate::{
     context::{CommandContext, block_on},
     loss::require_acceptance,
@@ -11,11 +12,11 @@ use crate::{
     report::{Exit, Failure, help},
     source_args::is_point,
 };
+use advice::{KnownLoss, advise};
 use jiff::Timestamp;
 use repository::{
     BackupId, ClusterName, Repository,
     keep::{Pin, PinName},
-    listing::Target,
 };
 use serde::Serialize;
 
@@ -27,32 +28,23 @@ use serde::Serialize;
 ///   lifeboat keep latest --repo s3://backups/etcd --as before-upgrade
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
+#[command(args(flags::repository()), arg(flags::cluster()), args(flags::keys()))]
+#[command(mut_arg("operands", only_one), mut_group("backups", |group| group.requires("name")))]
 pub(crate) struct KeepArgs {
-    /// Backup name or name prefix, `latest`, `revision:N` or `time:TIME`
-    #[arg(value_name = "BACKUP", requires = "name")]
-    target: Option<Target>,
+    #[command(flatten)]
+    backup: BackupNames,
 
     /// Name of the pin: letters, digits, '.', '_' and '-'
-    #[arg(long = "as", value_name = "PIN", requires = "target")]
+    #[arg(long = "as", value_name = "PIN", requires = "backups")]
     name: Option<PinName>,
 
     /// Reason for keeping the backup
-    #[arg(long, value_name = "TEXT", requires = "target")]
+    #[arg(long, value_name = "TEXT", requires = "backups")]
     note: Option<String>,
 
     /// Remove this pin; the retention policy applies again
-    #[arg(long, value_name = "PIN", conflicts_with = "target")]
+    #[arg(long, value_name = "PIN", conflicts_with = "backups")]
     remove: Option<PinName>,
-
-    /// Cluster name, if the repository has several [env: LIFEBOAT_CLUSTER]
-    #[arg(long, value_name = "NAME")]
-    cluster: Option<ClusterName>,
-
-    #[command(flatten)]
-    identities: IdentityArgs,
-
-    #[command(flatten)]
-    repository: RepositoryArgs,
 }
 
 /// A pin that was set, or removed.
@@ -63,14 +55,11 @@ struct Done<'a> {
     /// What it holds; none if it was removed.
     #[serde(skip_serializing_if = "Option::is_none")]
     name: Option<BackupId>,
-    /// The released name of `name`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    backup: Option<BackupId>,
 }
 
 impl Done<'_> {
     fn tell(&self, format: Format, words: &str) -> Result<(), Failure> {
-        let backup = self.backup.map(|id| id.to_string()).unwrap_or_default();
+        let backup = self.name.map(|id| id.to_string()).unwrap_or_default();
         output::print_result(&match format {
             Format::Simple => format!("{words}\n"),
             Format::Json => output::to_json_line(self),
@@ -85,18 +74,14 @@ impl Done<'_> {
 
 impl KeepArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
-        super::args::warn_future_targets(&self.target);
+        self.backup.warn_of_future();
         block_on(async {
-            let repository = self.repository.place()?.open(&self.identities).await?;
-            let cluster = one_cluster(&repository, self.cluster.as_ref()).await?;
-            match (&self.target, &self.name, &self.remove) {
-                (Some(target), Some(name), _) => {
-                    self.pin(context.format, &repository, &cluster, target, name).await
-                }
-                (_, _, Some(name)) => {
+            let (_, repository, cluster) = context.open_cluster().await?;
+            match (&self.name, &self.remove) {
+                (Some(name), _) => self.pin(context, &repository, &cluster, name).await,
+                (_, Some(name)) => {
                     repository.remove_pin(&cluster, name).await?;
-                    let done =
-                        Done { cluster: &cluster, pin: name.to_string(), name: None, backup: None };
+                    let done = Done { cluster: &cluster, pin: name.to_string(), name: None };
                     done.tell(context.format, &format!("removed pin {name} of {cluster}"))
                 }
                 _ => list(context.format, &repository, &cluster).await,
@@ -106,27 +91,34 @@ impl KeepArgs {
 
     async fn pin(
         &self,
-        format: Format,
+        context: &CommandContext,
         repository: &Repository,
         cluster: &ClusterName,
-        target: &Target,
         name: &PinName,
     ) -> Result<(), Failure> {
         if is_point(&name.to_string()) {
             let message = format!("{name} already names a restore point, so it cannot be a pin");
             return Err(Failure::new(Exit::Usage, message, "pass another name to --as"));
         }
+        let named = self.backup.resolve(repository, cluster).await?;
+        for mark in &named.later_marks {
+            let text = format!("{mark}, but a pin selects only the backup");
+            let remedy =
+                advise!("use the mark without a pin: `lifeboat prune` keeps all that it needs");
+            require_acceptance(&[KnownLoss::new(text, remedy)])?;
+        }
+        let target = &named.targets[0];
         let listing = repository.backups_near(cluster, target, Timestamp::now()).await?;
         let found = listing.find_to_protect(target, Timestamp::now())?;
         require_acceptance(listing.find_skipped(target, &found).as_slice())?;
         warn_fallen(found.fallen.as_ref(), &listing.cluster);
         let backup = found.backup;
-        let by = std::env::var("USER").ok();
+        let by = context.variables.text("USER");
         let pin = Pin::new(backup.id(), self.note.clone(), by, Timestamp::now());
         repository.pin(cluster, name, &pin).await?;
-        let id = Some(backup.id());
-        let done = Done { cluster, pin: name.to_string(), name: id, backup: id };
-        done.tell(format, &format!("{} of {cluster} is pinned as {name}", backup.id()))
+
+        let done = Done { cluster, pin: name.to_string(), name: Some(backup.id()) };
+        done.tell(context.format, &format!("{} of {cluster} is pinned as {name}", backup.id()))
     }
 }
 

@@ -3,9 +3,10 @@
 mod terminal;
 mod tree;
 
-use super::args::{BackupFilter, IdentityArgs, RepositoryArgs, warn_if_hidden};
+use super::period::PeriodArgs;
+use crate::context::flags;
 use crate::{
-    context::{CommandContext, block_on},
+    context::{CommandContext, block_on, warn_if_hidden},
     output::{self, Format, humanize_bytes},
     report::{Exit, Failure, for_cluster, help},
     selection::suggest,
@@ -34,15 +35,10 @@ use units::age;
 ///   lifeboat list --repo s3://backups/etcd --since 7d
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
+#[command(args(flags::repository()), arg(flags::clusters()), args(flags::keys()))]
 pub(crate) struct ListArgs {
     #[command(flatten)]
-    repository: RepositoryArgs,
-
-    #[command(flatten)]
-    filter: BackupFilter,
-
-    #[command(flatten)]
-    identities: IdentityArgs,
+    filter: PeriodArgs,
 
     /// Recreate the EtcdBackup objects of this BackupStore in Kubernetes
     ///
@@ -57,6 +53,8 @@ pub(crate) struct ListArgs {
 
 const HEADERS: [&str; 9] =
     ["Cluster", "Name", "Age", "Revision", "Keys", "Size", "Stored", "Saved", "State"];
+
+const DATE_COLUMN: usize = 2;
 
 /// The state of a backup that is set aside.
 const SET_ASIDE: &str = "unauthenticated";
@@ -80,8 +78,7 @@ pub(super) struct BackupJson<'a> {
 struct OrphanJson<'a> {
     cluster: &'a str,
     name: BackupId,
-    /// The released name of `name`.
-    id: BackupId,
+
     stored_bytes: u64,
 }
 
@@ -89,8 +86,7 @@ struct OrphanJson<'a> {
 struct UnreadableJson<'a> {
     cluster: &'a str,
     name: BackupId,
-    /// The released name of `name`.
-    id: BackupId,
+
     error: String,
 }
 
@@ -121,9 +117,9 @@ impl ListArgs {
         let is_for_terminal = is_default_format && stdout().is_terminal();
         let mut tables = Vec::new();
         let (url, listings, fallen) = block_on(async {
-            let repository = self.repository.place()?.open(&self.identities).await?;
+            let repository = context.repository()?.open().await?;
             let (mut listings, mut fallen) = (Vec::new(), Vec::new());
-            let clusters = self.filter.named_or_stored_clusters(&repository).await?;
+            let clusters = context.named_or_stored_clusters(&repository).await?;
             #[cfg(feature = "operator")]
             let are_all = clusters.len() == repository.clusters().await?.len();
             for cluster in clusters {
@@ -321,7 +317,16 @@ fn render(
     };
     match format {
         Format::Simple => rows().map(|row| output::join_cells(&row) + "\n").collect(),
-        Format::Table => output::draw_table(&HEADERS, &rows().collect::<Vec<_>>()),
+        Format::Table => {
+            // Scripts read the plain values by position, so only the table has this column.
+            let mut headers = HEADERS.to_vec();
+            headers.insert(DATE_COLUMN, "Date (UTC)");
+            let dated = backups().chain(set_aside()).zip(rows()).map(|(backup, mut row)| {
+                row.insert(DATE_COLUMN, format_date(backup));
+                row
+            });
+            output::draw_table(&headers, &dated.collect::<Vec<_>>())
+        }
         Format::Json => output::to_json_line(&ListJson {
             repository: url,
             backups: backups().map(BackupJson::of).collect(),
@@ -346,7 +351,7 @@ fn orphans(listing: &Listing) -> impl Iterator<Item = OrphanJson<'_>> {
     listing.orphans.iter().map(|orphan| OrphanJson {
         cluster: listing.cluster.as_str(),
         name: orphan.id,
-        id: orphan.id,
+
         stored_bytes: orphan.stored_bytes(),
     })
 }
@@ -355,7 +360,7 @@ fn unreadable(listing: &Listing) -> impl Iterator<Item = UnreadableJson<'_>> {
     listing.unreadable.iter().map(|unreadable| UnreadableJson {
         cluster: listing.cluster.as_str(),
         name: unreadable.id,
-        id: unreadable.id,
+
         error: unreadable.error.to_string(),
     })
 }
@@ -369,7 +374,7 @@ impl<'a> BackupJson<'a> {
             authenticated: backup.authenticity.is_authenticated(),
             pins: &backup.pins,
             last_check: backup.last_check,
-            stored_bytes: backup.stored_bytes(),
+            stored_bytes: backup.manifest.stored_bytes(),
             manifest: &backup.manifest,
         }
     }
@@ -390,10 +395,14 @@ fn row(backup: &ListedBackup, state: String, now: Timestamp) -> Vec<String> {
         manifest.etcd.revision.to_string(),
         manifest.etcd.live_keys.to_string(),
         humanize_bytes(manifest.db.bytes),
-        humanize_bytes(backup.stored_bytes()),
+        humanize_bytes(backup.manifest.stored_bytes()),
         saved(manifest.db.bytes, manifest.object.stored.bytes),
         state + doubtful + &pinned,
     ]
+}
+
+fn format_date(backup: &ListedBackup) -> String {
+    backup.manifest.started.strftime("%Y-%m-%d %H:%M").to_string()
 }
 
 /// The share that compression saves, in percent.
@@ -427,7 +436,7 @@ pub(super) fn fields(backup: &ListedBackup) -> String {
         ("Hash", etcd.hash.to_string()),
         ("HashKV", etcd.hash_kv.hash.to_string()),
         ("Size", manifest.db.bytes.to_string()),
-        ("Stored", backup.stored_bytes().to_string()),
+        ("Stored", backup.manifest.stored_bytes().to_string()),
         ("SHA256", text(&manifest.db.sha256)),
         ("State", text(&state(backup))),
     ];

@@ -1,13 +1,9 @@
 //! `prune`: what the policy does not keep goes.
 
-use super::{
-    args::{BackupFilter, RepositoryArgs, load_settings, note_skipped, one_cluster},
-    list::warn_fallen,
-    policy::PolicyArgs,
-};
+use super::{list::warn_fallen, policy::PolicyArgs};
+use crate::context::flags;
 use crate::{
-    context::{CommandContext, block_on},
-    default_config,
+    context::{CommandContext, block_on, note_skipped},
     output::{self, Format, humanize_bytes},
     report::{Exit, Failure, help},
     selection::suggest,
@@ -38,11 +34,8 @@ use settings::Span;
 ///   lifeboat prune --repo s3://backups/etcd --keep-daily 7 --dry-run
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
+#[command(args(flags::repository()), arg(flags::clusters()), args(flags::keys()))]
 pub(crate) struct PruneArgs {
-    /// Cluster name; repeatable [default: all] [env: LIFEBOAT_CLUSTER]
-    #[arg(long = "cluster", value_name = "NAME")]
-    clusters: Vec<ClusterName>,
-
     /// Show what would be deleted, without deleting it
     #[arg(long, short = 'n')]
     pub(crate) dry_run: bool,
@@ -52,12 +45,7 @@ pub(crate) struct PruneArgs {
     /// `lifeboat confirm` does this for the running cluster, and needs no backup's name. `latest`
     /// then means the current data again, and the next prune may delete the last point before the
     /// loss.
-    #[arg(
-        long = "first-after-reset",
-        alias = "began-anew",
-        value_name = "BACKUP",
-        conflicts_with = "dry_run"
-    )]
+    #[arg(long = "first-after-reset", value_name = "BACKUP", conflicts_with = "dry_run")]
     began_anew: Option<Target>,
 
     /// Minimum age of leftovers before they are deleted
@@ -66,12 +54,6 @@ pub(crate) struct PruneArgs {
 
     #[command(flatten)]
     policy: PolicyArgs,
-
-    #[command(flatten)]
-    identities: super::IdentityArgs,
-
-    #[command(flatten)]
-    repository: RepositoryArgs,
 }
 
 #[derive(Serialize)]
@@ -130,22 +112,22 @@ impl PruneOutcome {
 impl PruneArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
         block_on(async {
-            let place = self.repository.place()?;
-            let config = load_settings(self.repository.config.as_deref())?;
+            let place = context.repository()?;
+            let config = context.config.settings()?;
             if !self.dry_run {
                 place.store.check_writable()?;
             }
-            let repository = place.open(&self.identities).await?;
+            let repository = place.open().await?;
             let is_url = place.settings.is_none();
             let of_place = place.settings.map(|settings| settings.retention);
-            let filter = BackupFilter { clusters: self.clusters.clone(), since: None, until: None };
+
             if let Some(target) = &self.began_anew {
-                return begin_anew(&repository, &self.clusters, target).await;
+                return begin_anew(context, &repository, target).await;
             }
             let mut failure = None;
-            let is_implicit = default_config::fallback().is_some() && !filter.names_clusters();
-            for cluster in filter.clusters(&repository).await? {
-                let configured = config.as_ref().and_then(|config| config.cluster(&cluster));
+            let is_implicit = context.config.is_fallback() && context.clusters.first().is_none();
+            for cluster in context.select_clusters(&repository).await? {
+                let configured = config.and_then(|config| config.cluster(&cluster));
                 if is_implicit && let Some(configured) = configured {
                     if !configured.prune {
                         note_skipped(&cluster, "it has `prune: false`");
@@ -162,7 +144,7 @@ impl PruneArgs {
                 // A URL may lead to any of the cluster's repositories.
                 let names = configured.iter().flat_map(|it| &it.repositories);
                 let names = names.filter(|name| is_url || **name == place.name);
-                let sections = names.filter_map(|name| config.as_ref()?.repository(name));
+                let sections = names.filter_map(|name| config?.repository(name));
                 let recipients = sections.map(|it| it.recipients.clone()).collect();
                 let pruned = self.prune(context, &repository, &cluster, &policy, recipients);
                 if let Err(error) = pruned.await {
@@ -248,11 +230,11 @@ impl PruneArgs {
 
 /// Confirms the changes up to that backup, if there are any.
 async fn begin_anew(
+    context: &CommandContext,
     repository: &Repository,
-    clusters: &[ClusterName],
     target: &Target,
 ) -> Result<(), Failure> {
-    let cluster = one_cluster(repository, clusters.first()).await?;
+    let cluster = context.select_cluster(repository).await?;
     let listing = repository.backups(&cluster).await?;
     let now = Timestamp::now();
     let manifest = &listing.find(target, now)?.backup.manifest;
@@ -276,7 +258,7 @@ async fn begin_anew(
             ),
         ));
     }
-    let by = std::env::var("USER").ok();
+    let by = context.variables.text("USER");
     let covers_all = repository.confirm(&listing, id, by, now).await?;
     // If this fails, the next prune releases the points before the confirmed losses.
     let _ = repository.hold_losses(&cluster, now).await;

@@ -1,10 +1,11 @@
 //! `rekey`: old backups and history for new keys.
 
 use super::{
-    args::{IdentityArgs, RepositoryArgs, one_cluster},
-    encoding::{EncodingArgs, usage},
+    encoding::EncodingArgs,
     history::rewritten::report_rekeyed,
+    named::{BackupNames, NamedBackups},
 };
+use crate::context::flags;
 use crate::{
     context::{CommandContext, block_on},
     loss::require_acceptance,
@@ -12,7 +13,7 @@ use crate::{
     report::Failure,
 };
 use jobs::rewrite::{list_skipped, rekey_cluster, require_new_writer_key, select_backups};
-use repository::{BackupId, ClusterName, Repository, listing::Target, rekey::RekeyedBackup};
+use repository::{BackupId, ClusterName, Repository, rekey::RekeyedBackup};
 use serde::Serialize;
 
 /// Re-encrypt backups and history with new keys
@@ -25,28 +26,19 @@ use serde::Serialize;
 ///   lifeboat rekey --repo s3://backups/etcd --all --identity old.txt \
 ///       --identity new.txt --recipient age1…
 #[derive(Debug, clap::Args)]
-#[command(verbatim_doc_comment, mut_args(IdentityArgs::hide_for_writer))]
+#[command(verbatim_doc_comment)]
+#[command(args(flags::repository()), arg(flags::cluster()), args(flags::keys_of_writer()))]
+#[command(mut_arg("operands", |operand| operand.required_unless_present_any(["at", "all"])))]
 pub(crate) struct RekeyArgs {
-    /// Backup name or name prefix, or `latest`
-    #[arg(value_name = "BACKUP", required_unless_present = "all")]
-    targets: Vec<Target>,
+    #[command(flatten)]
+    backups: BackupNames,
 
     /// Re-encrypt all backups and the history of the cluster
-    #[arg(long, conflicts_with = "targets")]
+    #[arg(long, conflicts_with = "backups")]
     all: bool,
-
-    /// Cluster name, if the repository has several [env: LIFEBOAT_CLUSTER]
-    #[arg(long, value_name = "NAME")]
-    cluster: Option<ClusterName>,
 
     #[command(flatten)]
     encoding: EncodingArgs,
-
-    #[command(flatten)]
-    identities: IdentityArgs,
-
-    #[command(flatten)]
-    repository: RepositoryArgs,
 }
 
 /// What became of one backup, for machines.
@@ -81,24 +73,30 @@ impl DoneJson<'_> {
 
 impl RekeyArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
-        super::args::warn_future_targets(&self.targets);
-        self.identities.require_check()?;
+        self.backups.warn_of_future();
+        context.keys.require_check()?;
         let mut encoding = self.encoding.read()?;
         if !encoding.is_encrypted() {
-            return Err(usage(
+            return Err(Failure::usage(
                 "no recipients specified",
                 "pass the new public keys with --recipient",
             ));
         }
-        let place = self.repository.place()?;
+        let place = context.repository()?;
         block_on(async {
-            encoding.tag_keys.extend(&place.tag_keys(&self.identities)?);
+            encoding.tag_keys.extend(&place.tag_keys()?);
             let repository =
                 Repository::open(place.store.clone()).await?.with_keys(&encoding.tag_keys);
-            let cluster = one_cluster(&repository, self.cluster.as_ref()).await?;
+            let cluster = context.select_cluster(&repository).await?;
+            let NamedBackups { targets, later_marks } =
+                self.backups.resolve(&repository, &cluster).await?;
+            if let Some(mark) = later_marks.first() {
+                let message = format!("{mark}, and history can only be re-encrypted as a whole");
+                return Err(Failure::usage(message, "pass --all instead of the mark"));
+            }
             let listing = repository.backups(&cluster).await?;
-            let ids = select_backups(&listing, &self.targets, |_| true)?;
-            require_acceptance(&list_skipped(&listing, &self.targets))?;
+            let ids = select_backups(&listing, &targets, |_| true)?;
+            require_acceptance(&list_skipped(&listing, &targets))?;
             require_new_writer_key(&listing, &encoding)?;
             if self.all {
                 super::list::warn_unauthenticated(&listing, "keeps its encryption");
@@ -111,10 +109,10 @@ impl RekeyArgs {
                 );
             }
             let keys = if with_history {
-                place.configured_identities(&self.identities)?
+                place.configured_identities()?
             } else {
                 let selected = listing.backups.iter().filter(|backup| ids.contains(&backup.id()));
-                place.identities_of(&self.identities, selected.map(|backup| &backup.manifest))?
+                place.identities_of(selected.map(|backup| &backup.manifest))?
             };
             repository.carry_confirmations(&listing, &encoding).await?;
             let report = report_backups(context.format, &cluster, ids.len());

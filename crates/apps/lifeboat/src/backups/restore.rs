@@ -2,7 +2,7 @@
 
 mod plan;
 
-use super::{args::setting, events::Show, export::report_extracted};
+use super::{events::Show, export::report_extracted};
 use crate::{
     commands::findings::print_finding,
     context::{CommandContext, block_on},
@@ -10,10 +10,10 @@ use crate::{
     interrupt::Interrupt,
     quiet::is_quiet,
     report::{Exit, Failure},
-    restore_args::{NewClusterArgs, PlannedCluster},
+    restore_args::{NewClusterArgs, PlannedCluster, print_step_after_dry_run},
     revision_bump::find_live_floor,
     selection::selection,
-    source_args::{SourceArgs, report_choice},
+    source_args::{SourceArgs, refuse_point_operand, report_choice},
     undone::{UndoneLookup, UndoneSummary},
 };
 use backup::{Watcher, fetch::FetchError, include::check_absent_or_empty};
@@ -22,7 +22,7 @@ use history::{ChosenPoint, HistoryError, ReplayPurpose, RestorePoint};
 use inspect::UndoneSearch;
 use jiff::Timestamp;
 use plan::Plan;
-use repository::{ClusterName, Manifest};
+use repository::Manifest;
 use restore::{BUMP_AUTO, Room};
 use source::{FilesOfPoint, LoadedPoint, PinnedPoint, RepositoryPoint, RestoreRequest};
 use std::path::PathBuf;
@@ -40,13 +40,16 @@ use units::is_relative_time;
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub(crate) struct RestoreArgs {
-    /// Another tool's backup (file, directory or URL) instead of a repository: etcdctl, k3s, RKE2,
-    /// OpenShift, kOps or etcd-backup-restore
-    #[arg(value_name = "SOURCE")]
+    /// Backup name, pin, mark or other point, as for --at; or another tool's backup (file, directory
+    /// or URL)
+    ///
+    /// An existing path is always read as a backup of etcdctl, k3s, RKE2, OpenShift, kOps or
+    /// etcd-backup-restore.
+    #[arg(value_name = "BACKUP|SOURCE")]
     source: Option<String>,
 
     /// Extract the files stored by `backup --include` to this new or empty directory
-    #[arg(long, value_name = "DIR", conflicts_with_all = ["source", "member_dir"])]
+    #[arg(long, value_name = "DIR", conflicts_with = "member_dir")]
     include_to: Option<PathBuf>,
 
     /// Temporary directory [default: next to the data directories] [env: LIFEBOAT_SPOOL_DIR]
@@ -98,52 +101,65 @@ fn fetch_point(point: &RepositoryPoint, interrupt: &Interrupt) -> Result<LoadedP
 
 impl RestoreArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
-        self.source.iter().try_for_each(|source| self.source_args.check_operand(source))?;
+        self.source.iter().try_for_each(|source| self.check_source(context, source))?;
         // Without a manifest, the members come from the flags, and are checked before any reading.
         if self.source.is_some() || self.source_args.names_data_dir() {
             self.new_cluster.check_flags(self.margin())?;
         }
-        let spool = self.spool()?;
+        let spool = self.spool(context)?;
         let source =
             self.source_args.open_to_restore(context, self.source.as_deref(), spool.clone())?;
         let interrupt = Interrupt::watch()?;
         let (point, identity_failure) = block_on(interrupt.cut_short(source.resolve()))?;
         if let Some(point) = point.in_repository() {
+            let context = &context.with_cluster(Some(&point.access.cluster));
             let mut plan = self.plan(context, point.clone(), identity_failure, &interrupt)?;
             let replayed = self.complete_plan(context, &mut plan, &interrupt)?;
             plan.tell(context)?;
             plan.check_problems()?;
             return match self.new_cluster.dry_run {
-                true => Ok(()),
+                true => {
+                    print_step_after_dry_run();
+                    Ok(())
+                }
                 false => self.execute(context, plan, replayed, &interrupt),
             };
         }
         let point = block_on(async { Ok(point.load(&spool, |_| Watcher::none()).await?) })?;
         let (at, given_bump) = (self.source_args.at(), self.new_cluster.given_bump());
         let pinned = point.pin(&at.point, given_bump, is_relative_time(&at.text));
-        let undone = self.undone_lookup(context, None);
-        let floor = find_live_floor(context, self.source_args.repository.config.as_deref(), None)?;
+        let undone = self.undone_lookup(context);
+        let floor = find_live_floor(context);
         self.new_cluster.restore_loaded(context, point, pinned, floor, undone, &interrupt)
+    }
+
+    /// Refuses the flags that need a repository.
+    fn check_source(&self, context: &CommandContext, source: &str) -> Result<(), Failure> {
+        refuse_point_operand(source)?;
+        let help = "to select a backup in the repository, pass it to --at";
+        if context.repos.has_flag() || context.clusters.has_flag() {
+            return Err(Failure::usage("SOURCE cannot be used with --repo or --cluster", help));
+        }
+        if self.include_to.is_some() {
+            return Err(Failure::usage("SOURCE cannot be used with --include-to", help));
+        }
+        Ok(())
     }
 
     fn margin(&self) -> u64 {
         self.new_cluster.given_bump().unwrap_or(BUMP_AUTO)
     }
 
-    fn spool(&self) -> Result<PathBuf, Failure> {
-        let variable = || setting(None, "LIFEBOAT_SPOOL_DIR").map(PathBuf::from);
+    fn spool(&self, context: &CommandContext) -> Result<PathBuf, Failure> {
+        let variable = || context.variables.path("LIFEBOAT_SPOOL_DIR");
         let given = self.spool_dir.clone().or_else(variable);
         given.map_or_else(|| self.new_cluster.parent_folder(), Ok)
     }
 
     /// Returns `None` if no plan is printed.
-    fn undone_lookup(
-        &self,
-        context: &CommandContext,
-        cluster: Option<&ClusterName>,
-    ) -> Option<UndoneLookup> {
-        let (repository, dry_run) = (&self.source_args.repository, self.new_cluster.dry_run);
-        (dry_run || !is_quiet()).then(|| UndoneLookup::new(context, repository, cluster, dry_run))
+    fn undone_lookup(&self, context: &CommandContext) -> Option<UndoneLookup> {
+        let dry_run = self.new_cluster.dry_run;
+        (dry_run || !is_quiet()).then(|| UndoneLookup::new(context, dry_run))
     }
 
     /// Plans the restore from the manifest, without fetching anything.
@@ -154,7 +170,7 @@ impl RestoreArgs {
         identity_failure: Option<Failure>,
         interrupt: &Interrupt,
     ) -> Result<Plan, Failure> {
-        let RepositoryPoint { access, chosen, .. } = &point;
+        let RepositoryPoint { chosen, .. } = &point;
         let (manifest, given_bump) = (&chosen.backup.manifest, self.new_cluster.given_bump());
         let planned = self.new_cluster.plan_cluster_of_point(&point)?;
         let mut problems = Vec::from_iter(
@@ -164,11 +180,10 @@ impl RestoreArgs {
             format!("to get them, restore it to another directory with --at {id}")
         });
         let files = block_on(interrupt.cut_short(async { Ok(choosing.await?) }))?;
-        let rooms = self.rooms(&planned, chosen, &files.manifest, &mut problems)?;
+        let rooms = self.rooms(context, &planned, chosen, &files.manifest, &mut problems)?;
         let is_relative = is_relative_time(&self.source_args.at().text);
-        let config = self.source_args.repository.config.as_deref();
-        let floor =
-            find_live_floor(context, config, Some(&access.cluster))?.max(Some(point.floor()));
+
+        let floor = find_live_floor(context).max(Some(point.floor()));
         let (revision, bump) = (chosen.revision(), point.stable_bump(given_bump));
         let pinned = point.pin(given_bump, is_relative, Timestamp::now());
         let (bump, pinned) = self.new_cluster.settle_bump(floor, pinned, revision, bump)?;
@@ -209,7 +224,7 @@ impl RestoreArgs {
         // It comes last, so that nobody accepts a loss for a restore that then fails.
         plan.problems.extend(plan.point.check_losses().err().map(Failure::from));
         plan.planned.notes.extend(self.new_cluster.note_version(&plan.point));
-        if let Some(lookup) = self.undone_lookup(context, Some(&plan.point.access.cluster)) {
+        if let Some(lookup) = self.undone_lookup(context) {
             plan.undone = lookup.run(UndoneSearch::of_point(&plan.point), Some(interrupt))?;
         }
         Ok(replayed)
@@ -248,6 +263,7 @@ impl RestoreArgs {
     /// The room that it takes; and all that speaks against it before anything is fetched.
     fn rooms(
         &self,
+        context: &CommandContext,
         planned: &PlannedCluster,
         chosen: &ChosenPoint,
         files: &Manifest,
@@ -258,13 +274,13 @@ impl RestoreArgs {
         let tar = files.include.as_ref().map_or(0, |include| include.tar.bytes);
         let RestoreRequest { cluster, destination, .. } = &planned.request;
         let data_dirs = (destination.path().to_owned(), destination.bytes(cluster, bytes));
-        let mut needs = vec![data_dirs, (self.spool()?, bytes)];
+        let mut needs = vec![data_dirs, (self.spool(context)?, bytes)];
         if let Some(folder) = self.include_to.as_ref().filter(|_| tar > 0) {
             problems.extend(
                 check_absent_or_empty(folder).map_err(FetchError::from).err().map(Failure::from),
             );
             // The archive goes to the spool before it is unpacked.
-            needs.extend([(self.spool()?, tar), (folder.clone(), tar)]);
+            needs.extend([(self.spool(context)?, tar), (folder.clone(), tar)]);
         }
         let rooms = Room::of(&needs)?;
         problems.extend(rooms.iter().filter_map(|room| room.check().err()).map(Failure::from));

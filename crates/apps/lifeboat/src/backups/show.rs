@@ -1,9 +1,10 @@
 //! `show`: all that is known of one backup.
 
 use super::{
-    args::{IdentityArgs, RepositoryArgs, one_cluster},
     list::{BackupJson, fields, state, warn_fallen, warn_unauthenticated, warn_unreadable},
+    named::{BackupNames, only_one},
 };
+use crate::context::flags;
 use crate::{
     context::{CommandContext, block_on},
     encryption_at_rest::describe_key,
@@ -14,7 +15,6 @@ use crate::{
 use jiff::Timestamp;
 use kube_encryption::KeyName;
 use repository::{
-    ClusterName,
     listing::{ListedBackup, Target},
     manifest::{HashKvCheck, HashKvComparison, NeededKey, Source},
 };
@@ -26,32 +26,25 @@ use units::ago;
 ///   lifeboat show latest --repo s3://backups/etcd
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
+#[command(args(flags::repository()), arg(flags::cluster()), args(flags::keys()))]
+#[command(mut_arg("operands", only_one))]
 pub(crate) struct ShowArgs {
-    /// Backup name or name prefix, `latest`, `revision:N` or `time:TIME`
-    #[arg(value_name = "BACKUP", default_value = "newest")]
-    target: Target,
-
-    /// Cluster name, if the repository has several [env: LIFEBOAT_CLUSTER]
-    #[arg(long, value_name = "NAME")]
-    cluster: Option<ClusterName>,
-
     #[command(flatten)]
-    identities: IdentityArgs,
-
-    #[command(flatten)]
-    repository: RepositoryArgs,
+    backup: BackupNames,
 }
 
 impl ShowArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
-        super::args::warn_future_targets([&self.target]);
+        self.backup.warn_of_future();
         let (url, backup) = block_on(async {
-            let repository = self.repository.place()?.open(&self.identities).await?;
-            let cluster = one_cluster(&repository, self.cluster.as_ref()).await?;
-            let listing = repository.backups_near(&cluster, &self.target, Timestamp::now()).await?;
+            let (_, repository, cluster) = context.open_cluster().await?;
+            let named = self.backup.resolve(&repository, &cluster).await?;
+            named.later_marks.iter().for_each(|mark| info_line!("note: {mark}"));
+            let target = named.targets.first().unwrap_or(&Target::Newest);
+            let listing = repository.backups_near(&cluster, target, Timestamp::now()).await?;
             warn_unreadable(&listing);
             warn_unauthenticated(&listing, "is set aside");
-            let found = listing.find(&self.target, Timestamp::now())?;
+            let found = listing.find(target, Timestamp::now())?;
             warn_fallen(found.fallen.as_ref(), &listing.cluster);
             let damage = repository.damage(&cluster, found.backup.id()).await?;
             for finding in damage.iter().flat_map(|damage| &damage.findings) {
@@ -95,8 +88,8 @@ fn text(url: &str, backup: &ListedBackup) -> String {
             "stored",
             format!(
                 "{} ({} bytes), {}",
-                humanize_bytes(backup.stored_bytes()),
-                backup.stored_bytes(),
+                humanize_bytes(backup.manifest.stored_bytes()),
+                backup.manifest.stored_bytes(),
                 how(backup)
             ),
         ),

@@ -1,13 +1,16 @@
 //! `verify`: backups read back and proved.
 
 use super::{
-    args::{BackupFilter, ChosenRepository, IdentityArgs, RepositoryArgs, join_names, spool_dir},
     events::Show,
     history::proof::print_history,
     list::{unreadable_failure, warn_unauthenticated},
+    named::BackupNames,
+    period::PeriodArgs,
 };
+use crate::context::flags;
 use crate::{
-    context::{CommandContext, block_on},
+    colour::Tone,
+    context::{ChosenRepository, CommandContext, block_on, join_names},
     encryption_at_rest::{EncryptionArgs, ObjectsJson, report_objects},
     interrupt::Interrupt,
     output::{self, Format},
@@ -16,6 +19,7 @@ use crate::{
 };
 use advice::Explain;
 use backup::verify::ObjectScope;
+use history::RestorePoint;
 use jobs::verify::{BackupVerdict, VerifyRequest, VerifyScope};
 use repository::{
     BackupId, ClusterName, Repository,
@@ -38,17 +42,17 @@ use std::{num::NonZeroU32, path::PathBuf, str::FromStr};
 ///   lifeboat verify --repo s3://backups/etcd --all --identity identity.txt
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
+#[command(args(flags::repository()), arg(flags::clusters()), args(flags::keys()))]
 pub(crate) struct VerifyArgs {
-    /// Backup name or name prefix, `latest`, `revision:N` or `time:TIME`
-    #[arg(value_name = "BACKUP", conflicts_with_all = ["all", "sample"])]
-    targets: Vec<Target>,
+    #[command(flatten)]
+    backups: BackupNames,
 
     /// Verify all backups and all history
-    #[arg(long, conflicts_with = "sample")]
+    #[arg(long, conflicts_with_all = ["backups", "sample"])]
     all: bool,
 
     /// Verify a different 1/N of the backups on each run, such as 1/7
-    #[arg(long, value_name = "1/N")]
+    #[arg(long, value_name = "1/N", conflicts_with = "backups")]
     sample: Option<Sample>,
 
     /// Only check that objects exist and have the expected size
@@ -68,13 +72,7 @@ pub(crate) struct VerifyArgs {
     encryption: EncryptionArgs,
 
     #[command(flatten)]
-    filter: BackupFilter,
-
-    #[command(flatten)]
-    identities: IdentityArgs,
-
-    #[command(flatten)]
-    repository: RepositoryArgs,
+    filter: PeriodArgs,
 }
 
 /// `--sample 1/N`.
@@ -98,6 +96,8 @@ struct VerdictJson<'a> {
     /// `verified`, `whole` (of --quick: all objects are there, and nothing was read), `damaged`, `unknown` (it could not be
     /// found out), or `gone` (removed meanwhile).
     result: &'static str,
+    #[serde(skip)]
+    tone: Tone,
     /// Null without a key.
     authenticated: Option<bool>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -108,12 +108,16 @@ struct VerdictJson<'a> {
 
 impl<'a> VerdictJson<'a> {
     fn of(backup: &'a ListedBackup, verdict: &BackupVerdict) -> Self {
-        let (result, findings) = match verdict {
-            BackupVerdict::Present | BackupVerdict::Checksummed => ("whole", Vec::new()),
-            BackupVerdict::Verified(_) => ("verified", Vec::new()),
-            BackupVerdict::Damaged(findings) => ("damaged", findings.clone()),
-            BackupVerdict::Unknown(error) => ("unknown", vec![etcd_live::one_line(error)]),
-            BackupVerdict::Gone => ("gone", Vec::new()),
+        let (result, tone, findings) = match verdict {
+            BackupVerdict::Present | BackupVerdict::Checksummed => {
+                ("whole", Tone::Good, Vec::new())
+            }
+            BackupVerdict::Verified(_) => ("verified", Tone::Good, Vec::new()),
+            BackupVerdict::Damaged(findings) => ("damaged", Tone::Bad, findings.clone()),
+            BackupVerdict::Unknown(error) => {
+                ("unknown", Tone::Attention, vec![etcd_live::one_line(error)])
+            }
+            BackupVerdict::Gone => ("gone", Tone::Attention, Vec::new()),
         };
         let objects = match verdict {
             BackupVerdict::Verified(Some(found)) => ObjectsJson::new(&found.report),
@@ -123,6 +127,7 @@ impl<'a> VerdictJson<'a> {
             cluster: &backup.manifest.cluster,
             name: backup.id(),
             result,
+            tone,
             authenticated: backup.authenticity.is_authenticated(),
             findings,
             objects,
@@ -136,7 +141,7 @@ struct Totals {
     /// Whether another cluster may have a backup that one lacks.
     has_several_clusters: bool,
     /// The arguments that have matched a backup.
-    found: Vec<Target>,
+    found: Vec<RestorePoint>,
     checked: usize,
     failure: Option<Failure>,
 }
@@ -151,23 +156,30 @@ impl Totals {
 
 impl VerifyArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
-        super::args::warn_future_targets(&self.targets);
-        let place = self.repository.place()?;
+        self.backups.warn_of_future();
+        let place = context.repository()?;
         let objects = self.encryption.load()?.map_or(ObjectScope::IncludedKeys, ObjectScope::Keys);
         let interrupt = Interrupt::watch()?;
         block_on(async {
-            let repository = place.open(&self.identities).await?;
-            let clusters = self.filter.clusters(&repository).await?;
-            let spool_dir = spool_dir(self.spool_dir.as_ref(), &self.repository)?;
+            let repository = place.open().await?;
+            let clusters = context.select_clusters(&repository).await?;
+            let spool_dir = context.spool_dir(self.spool_dir.as_ref())?;
             let mut totals =
                 Totals { has_several_clusters: clusters.len() > 1, ..Totals::default() };
             for cluster in &clusters {
+                let named = interrupt.cut_short(self.backups.resolve(&repository, cluster)).await?;
                 let request = VerifyRequest {
+                    with_all_history: !named.later_marks.is_empty(),
                     period: self.filter.period(),
                     quick: self.quick,
                     objects: objects.clone(),
                     record: !self.no_record && !repository.store().is_read_only(),
-                    ..VerifyRequest::new(&repository, cluster, &spool_dir, self.scope())
+                    ..VerifyRequest::new(
+                        &repository,
+                        cluster,
+                        &spool_dir,
+                        self.scope(named.targets),
+                    )
                 };
                 interrupt.cut_short(self.verify(context, &place, &request, &mut totals)).await?;
             }
@@ -180,23 +192,21 @@ impl VerifyArgs {
         })
     }
 
-    fn scope(&self) -> VerifyScope {
+    fn scope(&self, targets: Vec<Target>) -> VerifyScope {
         match self.sample {
             Some(Sample(of)) => VerifyScope::Share(of),
-            None if !self.targets.is_empty() => VerifyScope::Named(self.targets.clone()),
+            None if !targets.is_empty() => VerifyScope::Named(targets),
             None if self.all || self.quick => VerifyScope::All,
             None => VerifyScope::Newest,
         }
     }
 
     /// The first name that no cluster has a backup of.
-    fn not_found(&self, found: &[Target], clusters: &[ClusterName]) -> Option<Failure> {
-        let names = self.targets.iter().filter(|target| !found.contains(target));
-        let mut names = names.filter_map(|target| match target {
-            Target::Name(name) => Some(name),
-            _ => None,
-        });
-        let name = names.next().filter(|_| !clusters.is_empty())?;
+    fn not_found(&self, found: &[RestorePoint], clusters: &[ClusterName]) -> Option<Failure> {
+        let mut missing = self.backups.points().iter().filter(|point| !found.contains(point));
+        let name =
+            missing.find(|point| matches!(point, RestorePoint::Backup(_) | RestorePoint::Mark(_)));
+        let name = name.filter(|_| !clusters.is_empty())?;
         let message = format!("no backup of {} is named {name}", join_names(clusters));
         Some(Failure::new(
             Exit::Failed,
@@ -238,9 +248,13 @@ impl VerifyArgs {
                 "the latest snapshot of {cluster}, {id}, has no manifest; create a new backup"
             );
         }
-        for target in &self.targets {
+        let targets = match &request.scope {
+            VerifyScope::Named(targets) => targets.as_slice(),
+            _ => &[],
+        };
+        for (point, target) in self.backups.points().iter().zip(targets) {
             match plan.not_found.iter().find(|(missing, _)| *missing == target) {
-                None => totals.found.push(target.clone()),
+                None => totals.found.push(point.clone()),
                 Some((_, FindError::NoSuchName { .. } | FindError::Empty { .. }))
                     if totals.has_several_clusters => {}
                 Some((_, error)) => return Err(error.clone().into()),
@@ -251,7 +265,7 @@ impl VerifyArgs {
             info_line!("{cluster}: sample {share}, {} of {all} backups", plan.backups.len());
         }
         let to_read = plan.backups.iter().filter(|_| !self.quick).map(|backup| &backup.manifest);
-        let identities = place.identities_of(&self.identities, to_read)?;
+        let identities = place.identities_of(to_read)?;
         let watch = |backup: &ListedBackup| Show::reading(backup.manifest.db.bytes).watcher();
         let mut output_error = None;
         let print = |backup: &ListedBackup, verdict: &BackupVerdict| {
@@ -306,7 +320,8 @@ fn tell(context: &CommandContext, verdict: &VerdictJson<'_>) -> Result<(), Failu
                 Some(false) => ", not authenticated",
                 None => "",
             };
-            format!("{}: {} of {}{origin}\n", verdict.result, verdict.name, verdict.cluster)
+            let rest = format!(": {} of {}{origin}\n", verdict.name, verdict.cluster);
+            return output::print_verdict(verdict.tone, verdict.result, &rest);
         }
         // A table for each: what takes hours is told as it is known.
         format => output::render_rows(

@@ -40,7 +40,7 @@ struct SnapshotHashKvJson {
 
 impl SnapshotHashKvArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
-        let snapshot = self.unpack.open_snapshot(&self.file)?;
+        let snapshot = self.unpack.open_snapshot(context, &self.file)?;
         let rule = match snapshot.stored_digest() {
             Some(_) => DigestRule::Required,
             None => DigestRule::Skip,

@@ -41,9 +41,9 @@ impl SnapshotRestoreArgs {
         let bump = self.new_cluster.given_bump().unwrap_or(0);
         self.new_cluster.check_flags(bump)?;
         refuse_unread_wal(&self.file)?;
-        let floor = if bump > 0 { find_live_floor(context, None, None)? } else { None };
+        let floor = if bump > 0 { find_live_floor(context) } else { None };
         let spool = self.new_cluster.parent_folder()?;
-        let snapshot = self.unpack.open_snapshot_in(&self.file, &spool)?;
+        let snapshot = self.unpack.open_snapshot_in(context, &self.file, &spool)?;
         let point = LoadedPoint::of_file(snapshot, rule, print_notices());
         self.new_cluster.restore_loaded(context, point, None, floor, None, &Interrupt::watch()?)
     }

@@ -1,10 +1,11 @@
 use super::findings;
+use crate::context::flags;
 use crate::{
     context::{CommandContext, InvokedAs, block_on},
     etcd_version::EtcdVersion,
     interrupt::Interrupt,
     loss::on_loss,
-    member_data::{BaseRepositoryArgs, StateArgs, StateJson, print_first_findings, report_state},
+    member_data::{StateArgs, StateJson, print_first_findings, report_state},
     output::{self, Format},
     progress::ByteProgress,
     report::Failure,
@@ -30,7 +31,8 @@ use units::Revision;
 ///   lifeboat snapshot save backup.db --endpoints https://10.0.0.1:2379 \
 ///       --cacert ca.pem --cert client.pem --key client-key.pem
 #[derive(Debug, clap::Args)]
-#[command(verbatim_doc_comment, mut_arg("repo", |flag| flag.requires("member_dir")))]
+#[command(verbatim_doc_comment, arg(flags::repo().requires("member_dir")))]
+#[command(arg(flags::config()), arg(flags::cluster()), args(flags::keys()))]
 pub(crate) struct SnapshotSaveArgs {
     /// Output file, or `-` for stdout
     #[arg(value_name = "FILE")]
@@ -68,9 +70,6 @@ pub(crate) struct SnapshotSaveArgs {
 
     #[command(flatten)]
     state: StateArgs,
-
-    #[command(flatten)]
-    repository: BaseRepositoryArgs,
 }
 
 #[derive(serde::Serialize)]
@@ -161,7 +160,7 @@ impl SnapshotSaveArgs {
             ..self.state.choose_state(data_dir, self.wal_dir.clone())?
         };
         let spool = std::env::temp_dir();
-        let member = self.repository.add_to(member, &self.state.bases, &spool)?;
+        let member = self.state.bases.add_with_repository(context, member, &spool)?;
         let interrupt = Interrupt::watch()?;
         let options = SaveOptions {
             on_loss: on_loss(),

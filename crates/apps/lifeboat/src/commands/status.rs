@@ -41,7 +41,7 @@ struct SnapshotStatusJson<'a> {
 
 impl SnapshotStatusArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
-        let snapshot = self.unpack.open_snapshot(&self.file)?;
+        let snapshot = self.unpack.open_snapshot(context, &self.file)?;
         let (status, survey) = snapshot.status(&mut |finding| findings::print_finding(&finding))?;
         // A new cluster may take four seconds to record its storage version.
         let series = survey.cluster_version.as_deref().and_then(EtcdRelease::series_of);

@@ -56,7 +56,7 @@ impl SnapshotVerifyArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
         let rule = if self.skip_hash_check { DigestRule::Skip } else { DigestRule::Required };
         let keyring = self.encryption_config.as_deref().map(Keyring::load).transpose()?;
-        let snapshot = self.unpack.open_snapshot(&self.file)?;
+        let snapshot = self.unpack.open_snapshot(context, &self.file)?;
         let snapshot = snapshot.verify(rule, &mut |finding| findings::print_finding(&finding))?;
         let objects = backup::check_objects(&snapshot, &keyring.unwrap_or_default())?;
         report_objects("the snapshot", &objects);

@@ -1,6 +1,5 @@
 //! `--repo k8s://NAMESPACE/NAME`: the repository of a BackupStore, read through the user's kubeconfig.
 
-use super::encoding::usage;
 use crate::{
     context::block_on,
     report::{Exit, Failure},
@@ -12,7 +11,7 @@ use operator::{
     secrets::{KubeClient, UserStore},
 };
 use settings::RepositoryAccess;
-use std::{path::PathBuf, sync::Once, thread, time::Duration};
+use std::{path::PathBuf, sync::Once, time::Duration};
 use stores::WhileWaiting;
 
 /// How long the API server may take to return the object and its Secrets.
@@ -37,7 +36,7 @@ impl BackupStoreUrl {
         let path = base.trim_start_matches(BACKUP_STORE_SCHEME).trim_end_matches('/');
         let (namespace, name) = path.split_once('/').unwrap_or_default();
         if !is_object_name(namespace) || !is_object_name(name) {
-            return Err(usage(
+            return Err(Failure::usage(
                 "a k8s:// URL must have the namespace and the name of a BackupStore",
                 "pass --repo k8s://NAMESPACE/NAME; `kubectl get backupstores -A` lists them",
             ));
@@ -51,7 +50,7 @@ impl BackupStoreUrl {
                 Some(("endpoint", url)) => parsed.store.endpoint = Some(url.into()),
                 _ => {
                     let name = option.split('=').next().unwrap_or_default();
-                    return Err(usage(
+                    return Err(Failure::usage(
                         format!("option {name:?} of {base} is unknown or has no value"),
                         "use context=NAME, kubeconfig=FILE or endpoint=URL",
                     ));
@@ -81,14 +80,14 @@ impl BackupStoreUrl {
         })
     }
 
-    fn request<T: Send>(
+    fn request<T>(
         &self,
         action: &str,
-        send: impl AsyncFnOnce(KubeClient) -> Result<T, ObjectFailure> + Send,
+        send: impl AsyncFnOnce(KubeClient) -> Result<T, ObjectFailure>,
     ) -> Result<T, Failure> {
         let UserStore { namespace, name, .. } = &self.store;
         let subject = format!("cannot {action} BackupStore {namespace}/{name}");
-        let run = async move || {
+        block_on(async move {
             let client =
                 undelete::api::Client::new(self.kubeconfig.as_deref(), self.context.as_deref())
                     .await
@@ -101,10 +100,7 @@ impl BackupStoreUrl {
                 return Err(Failure::new(Exit::Unreachable, message, DIRECT_HELP));
             };
             result.map_err(|failure| explain(&subject, &failure))
-        };
-        // A repository is chosen by synchronous code, which may already run inside a runtime.
-        let joined = thread::scope(|scope| scope.spawn(|| block_on(run())).join());
-        joined.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+        })
     }
 }
 

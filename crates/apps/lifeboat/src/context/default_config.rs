@@ -3,20 +3,16 @@
 //! Whether a command falls back to the file is decided once, from its whole command line and before
 //! it starts, because applying the environment file restarts the process.
 
-use crate::{
-    backups::setting,
-    report::{Exit, Failure},
-};
-use clap::ArgMatches;
+use super::{CommandLine, Config, Setting, Variables, config::Origin};
+use crate::report::{Exit, Failure};
 use hosts::spec::ClusterSpec;
-use settings::{DEFAULT_FILE, ENVIRONMENT_FILE, RepositorySettings, Settings};
+use settings::{DEFAULT_FILE, ENVIRONMENT_FILE, RepositorySettings};
 use std::{
     collections::BTreeMap,
     env, fs, io,
     os::unix::{fs::MetadataExt, process::CommandExt},
     path::{Path, PathBuf},
     process::Command,
-    sync::atomic::{AtomicBool, Ordering},
 };
 
 /// Variables that would change what a command operates on.
@@ -28,141 +24,76 @@ const SELECTING_VARIABLES: [&str; 5] = [
     "LIFEBOAT_REPO",
 ];
 
-static IS_FALLBACK: AtomicBool = AtomicBool::new(false);
-static ARE_CREDENTIALS_UNREADABLE: AtomicBool = AtomicBool::new(false);
-
-/// The default config file, if the running command falls back to it.
-pub(crate) fn fallback() -> Option<PathBuf> {
-    IS_FALLBACK.load(Ordering::Relaxed).then(|| DEFAULT_FILE.into())
-}
-
-/// Whether the command lacks the service's credentials because this user may not read them.
-pub(crate) fn are_credentials_unreadable() -> bool {
-    ARE_CREDENTIALS_UNREADABLE.load(Ordering::Relaxed)
-}
-
-/// Decides whether the command uses the default file. If it does, this may restart the process with
-/// the service's variables.
-pub(crate) fn select(commands: &clap::Command, matches: &ArgMatches) -> Result<(), Failure> {
-    let Some(line) = CommandLine::of(commands, matches) else { return Ok(()) };
-    let destination = line.destination_url();
-    let variable = || setting(None, "LIFEBOAT_CONFIG").map(PathBuf::from);
-    let is_default = match line.config_file().or_else(variable) {
-        Some(file) => {
-            file == Path::new(DEFAULT_FILE) && !line.names_other_source() && destination.is_none()
-        }
+/// Selects the command's config file. If that is the default file, or a repository of it is used,
+/// this may restart the process with the service's variables.
+pub(super) fn select(
+    line: &CommandLine<'_>,
+    variables: &Variables,
+    repos: &Setting<String>,
+) -> Result<Config, Failure> {
+    let mut config = Config::new(!variables.is_defined("LIFEBOAT_CONFIG"));
+    // `config check` also takes the file as its operand.
+    if let Some(file) = line.path_of("config_file").or(line.paths("config").pop()) {
+        config.select(&file, Origin::Flag);
+    } else if let Some(file) = variables.path("LIFEBOAT_CONFIG") {
+        config.select(&file, Origin::Variable);
+    }
+    if !may_use_default(line) {
+        return Ok(config);
+    }
+    let repos = if line.accepts("repo") { repos.all() } else { &[] };
+    let destination = find_destination_url(line);
+    let uses_default = match config.file() {
+        Some(file) => file == Path::new(DEFAULT_FILE) && destination.is_none(),
         None => {
-            // Set here, the variable is empty, which turns the fallback off.
-            let is_fallback = env::var_os("LIFEBOAT_CONFIG").is_none()
-                && !matches!(Path::new(DEFAULT_FILE).try_exists(), Ok(false))
-                && !line.names_other_source();
-            IS_FALLBACK.store(is_fallback, Ordering::Relaxed);
-            is_fallback
+            config.may_use_default() && !matches!(Path::new(DEFAULT_FILE).try_exists(), Ok(false))
         }
     };
-    let has_own_store = destination.is_none() && line.names_configured_url();
-    if !is_default && !has_own_store {
-        return Ok(());
+    let uses_default = uses_default && !names_other_source(line, repos, &config);
+    if uses_default && config.file().is_none() {
+        config.select(DEFAULT_FILE.as_ref(), Origin::Fallback);
     }
-    let error = match read_service_variables() {
-        Ok(added) if added.is_empty() => return Ok(()),
-        Ok(added) => {
-            destination.map_or(Ok(()), |url| check_destination(&url, &added))?;
-            restart_with(&added)
-        }
-        Err(error) => error,
+    if uses_default || destination.is_none() && names_configured_url(line, repos, &config) {
+        apply_service_variables(&mut config, variables, destination.as_deref())?;
+    }
+    Ok(config)
+}
+
+fn may_use_default(line: &CommandLine<'_>) -> bool {
+    // etcdctl's commands behave the same on every host. A rollback takes no flag for the
+    // repository, but is recorded there.
+    !line.path.starts_with("snapshot ") && line.accepts("config") || line.path == "recover rollback"
+}
+
+/// The destination of `copy`, if it is specified as the URL of a bucket.
+fn find_destination_url(line: &CommandLine<'_>) -> Option<String> {
+    line.texts("to").pop().filter(|url| !stores::credential_variables(url).is_empty())
+}
+
+/// Whether every repository that the command names is the URL of one in the default file.
+fn names_configured_url(line: &CommandLine<'_>, repos: &[String], config: &Config) -> bool {
+    let sources = line.values_of("backup").chain(line.values_of("source"));
+    let mut urls = repos.to_vec();
+    urls.extend(sources.map(|url| url.to_string_lossy().into_owned()));
+    !urls.is_empty() && urls.iter().all(|url| config.find_host_repository(url).is_some())
+}
+
+/// Whether the command names a repository or a backup other than by its name in the default file.
+fn names_other_source(line: &CommandLine<'_>, repos: &[String], config: &Config) -> bool {
+    if !repos.is_empty() {
+        return !repos.iter().all(|repo| is_default_repository(repo, config));
+    }
+    let reads_local_log =
+        line.path == "log" && line.path_of("member_dir").is_some_and(|source| source.exists());
+    // A pipe can be read only once, so it is left to the command.
+    let names_backup = |file: PathBuf| {
+        let spec = file.is_file().then(|| ClusterSpec::load(&file).ok()).flatten();
+        let backup = spec.and_then(|spec| spec.backup);
+        backup.is_some_and(|backup| backup.repo.is_some() || backup.file.is_some())
     };
-    warning!("cannot apply the variables in {ENVIRONMENT_FILE}: {error}");
-    Ok(())
-}
-
-/// The arguments of a command that accepts `--config`. They are found by their ids, so each id that
-/// is used here must mean the same in every such command.
-struct CommandLine<'a> {
-    command: &'a clap::Command,
-    matches: &'a ArgMatches,
-}
-
-impl<'a> CommandLine<'a> {
-    fn of(command: &'a clap::Command, matches: &'a ArgMatches) -> Option<Self> {
-        match matches.subcommand() {
-            // etcdctl's commands behave the same on every host.
-            Some(("snapshot", _)) => None,
-            // It takes no flag for the repository, but records the rollback there.
-            Some(("rollback", matches)) => Some(Self { command, matches }),
-            Some((name, matches)) => Self::of(command.find_subcommand(name)?, matches),
-            None => Some(Self { command, matches }).filter(|line| line.accepts("config")),
-        }
-    }
-
-    fn accepts(&self, id: &str) -> bool {
-        self.command.get_arguments().any(|argument| argument.get_id() == id)
-    }
-
-    fn paths(&self, id: &str) -> Vec<PathBuf> {
-        let values = self.matches.try_get_raw(id).ok().flatten();
-        values.into_iter().flatten().map(PathBuf::from).collect()
-    }
-
-    fn path(&self, id: &str) -> Option<PathBuf> {
-        self.paths(id).pop()
-    }
-
-    /// The value of `--config`, or the operand of `config check`.
-    fn config_file(&self) -> Option<PathBuf> {
-        self.path("config").or_else(|| self.path("config_file"))
-    }
-
-    /// The destination of `copy`, if it is specified as the URL of a bucket.
-    fn destination_url(&self) -> Option<String> {
-        let url = self.path("to")?.into_os_string().into_string().ok()?;
-        (!stores::credential_variables(&url).is_empty()).then_some(url)
-    }
-
-    fn repos(&self) -> Vec<PathBuf> {
-        let mut repos = [self.paths("repo"), self.paths("repos")].concat();
-        if repos.is_empty() && (self.accepts("repo") || self.accepts("repos")) {
-            repos.extend(setting(None, "LIFEBOAT_REPO").map(PathBuf::from));
-        }
-        repos
-    }
-
-    /// Whether every repository that the command names is the URL of one in the default file.
-    fn names_configured_url(&self) -> bool {
-        let repos = [self.repos(), self.paths("backup"), self.paths("source")].concat();
-        let is_configured = |url: &PathBuf| url.to_str().and_then(find_by_url).is_some();
-        !repos.is_empty() && repos.iter().all(is_configured)
-    }
-
-    /// Whether the command names a repository or a backup other than by its name in the default
-    /// file.
-    fn names_other_source(&self) -> bool {
-        let repos = self.repos();
-        if !repos.is_empty() {
-            return !repos.iter().all(|repo| is_default_repository(repo));
-        }
-        let reads_local_log = self.command.get_name() == "log"
-            && self.path("member_dir").is_some_and(|source| source.exists());
-        // A pipe can be read only once, so it is left to the command.
-        let names_backup = |file: PathBuf| {
-            let spec = file.is_file().then(|| ClusterSpec::load(&file).ok()).flatten();
-            let backup = spec.and_then(|spec| spec.backup);
-            backup.is_some_and(|backup| backup.repo.is_some() || backup.file.is_some())
-        };
-        self.path("source").or_else(|| self.path("backup")).is_some()
-            || reads_local_log
-            || (self.path("config").is_none() && self.path("spec").is_some_and(names_backup))
-    }
-}
-
-/// The default file, for a command that does not fall back to it. `LIFEBOAT_CONFIG` turns it off.
-pub(crate) fn load() -> Option<Settings> {
-    env::var_os("LIFEBOAT_CONFIG").is_none().then(|| Settings::load(DEFAULT_FILE.as_ref()).ok())?
-}
-
-/// The default file's repository at this location.
-pub(crate) fn find_by_url(url: &str) -> Option<RepositorySettings> {
-    load()?.repositories.into_iter().find(|repository| is_at(repository, url))
+    line.path_of("source").or_else(|| line.path_of("backup")).is_some()
+        || reads_local_log
+        || (!config.has_flag() && line.path_of("spec").is_some_and(names_backup))
 }
 
 /// The options must be equal too, or the credentials could reach another server.
@@ -177,16 +108,36 @@ pub(crate) fn is_at(repository: &RepositorySettings, url: &str) -> bool {
 }
 
 /// Whether `--repo` is a name in the default file. An existing directory takes precedence.
-fn is_default_repository(repo: &Path) -> bool {
-    let name = repo.to_str().filter(|name| !name.contains('/') && !repo.is_dir());
-    name.is_some_and(|name| {
-        Settings::load(Path::new(DEFAULT_FILE)).is_ok_and(|file| file.repository(name).is_some())
-    })
+fn is_default_repository(repo: &str, config: &Config) -> bool {
+    !repo.contains('/')
+        && !Path::new(repo).is_dir()
+        && config.default_settings().is_ok_and(|file| file.repository(repo).is_some())
+}
+
+/// Restarts the process if it lacks any of the service's variables.
+fn apply_service_variables(
+    config: &mut Config,
+    variables: &Variables,
+    destination: Option<&str>,
+) -> Result<(), Failure> {
+    let error = match read_service_variables(config, variables) {
+        Ok(added) if added.is_empty() => return Ok(()),
+        Ok(added) => {
+            destination.map_or(Ok(()), |url| check_destination(url, &added))?;
+            restart_with(&added)
+        }
+        Err(error) => error,
+    };
+    warning!("cannot apply the variables in {ENVIRONMENT_FILE}: {error}");
+    Ok(())
 }
 
 /// Returns the service's variables that this process lacks. There are none after the restart.
-fn read_service_variables() -> io::Result<BTreeMap<String, String>> {
-    let is_set = |name: &str| env::var_os(name).is_some_and(|value| !value.is_empty());
+fn read_service_variables(
+    config: &mut Config,
+    variables: &Variables,
+) -> io::Result<BTreeMap<String, String>> {
+    let is_set = |name: &str| variables.get(name).is_some();
     // The caller's credentials for a provider replace all of the service's. The region and the
     // endpoint still apply, because they locate the configured repository.
     let providers = stores::identity_variables().into_iter();
@@ -195,7 +146,7 @@ fn read_service_variables() -> io::Result<BTreeMap<String, String>> {
     let text = match userfile::read_text(Path::new(ENVIRONMENT_FILE)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(BTreeMap::new()),
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
-            ARE_CREDENTIALS_UNREADABLE.store(replaced.is_empty(), Ordering::Relaxed);
+            config.are_credentials_unreadable = replaced.is_empty();
             return Ok(BTreeMap::new());
         }
         text => text?,
@@ -295,12 +246,15 @@ mod tests {
         ("config check", ""),
     ];
 
-    fn may_use_default(line: &str) -> bool {
+    fn falls_back(line: &str) -> bool {
         let commands = Cli::build_commands();
         let words = ["lifeboat"].into_iter().chain(line.split_whitespace());
         let matches = commands.clone().try_get_matches_from(words).expect(line);
-        CommandLine::of(&commands, &matches)
-            .is_some_and(|line| line.config_file().is_none() && !line.names_other_source())
+        let line = CommandLine::of(&commands, &matches);
+        let names_config = line.path_of("config").or(line.path_of("config_file")).is_some();
+        may_use_default(&line)
+            && !names_config
+            && !names_other_source(&line, &line.texts("repo"), &Config::new(true))
     }
 
     fn list_commands_with_repository(command: &clap::Command, path: &str) -> Vec<String> {
@@ -317,11 +271,8 @@ mod tests {
     fn every_command_with_a_repository_uses_the_default_file() {
         for (command, operands) in COMMANDS {
             let line = format!("{command} {operands}");
-            assert!(may_use_default(&line), "{line}");
-            assert!(
-                !may_use_default(&format!("{command} --config other.yaml {operands}")),
-                "{line}"
-            );
+            assert!(falls_back(&line), "{line}");
+            assert!(!falls_back(&format!("{command} --config other.yaml {operands}")), "{line}");
         }
         // `init` writes the file, and etcdctl's commands behave the same on every host.
         for command in list_commands_with_repository(&Cli::build_commands(), "") {
@@ -344,7 +295,7 @@ mod tests {
             "config check other.yaml",
             "snapshot save out.db",
         ] {
-            assert!(!may_use_default(line), "{line}");
+            assert!(!falls_back(line), "{line}");
         }
     }
 }

@@ -1,12 +1,8 @@
 //! The repository of the examined cluster: its last backup, and a new one before a fix.
 
 use crate::{
-    backups::{
-        BackupArgs, RepositoryArgs, Show, connect_as_configured, find_configured_cluster,
-        load_settings, read_cluster_setting, report_waiting, setting,
-    },
-    context::CommandContext,
-    default_config,
+    backups::{BackupArgs, Show},
+    context::{CommandContext, find_configured_cluster, is_at, report_waiting},
     interrupt::Interrupt,
     report::{Exit, Failure},
     selection::suggest,
@@ -21,38 +17,34 @@ use status::{StatusOptions, StatusReport, StatusSource, read_status};
 
 /// Where the backups of the examined cluster are.
 pub(super) struct Backups {
-    repository: RepositoryArgs,
-    config: Option<Settings>,
+    context: CommandContext,
     pub(super) cluster: ClusterName,
 }
 
 impl Backups {
     /// Returns `None` if no repository is configured for the cluster in `scope`.
-    pub(super) fn find(
-        flags: &RepositoryArgs,
-        cluster: Option<&ClusterName>,
-        scope: &Scope,
-    ) -> Result<Option<Self>, Failure> {
-        let mut cluster =
-            cluster.cloned().map_or_else(read_cluster_setting, |name| Ok(Some(name)))?;
+    pub(super) fn find(context: &CommandContext, scope: &Scope) -> Result<Option<Self>, Failure> {
+        let mut cluster = context.named_cluster()?;
         let is_named = cluster.is_some();
-        let mut repo = setting(flags.repo.as_deref(), "LIFEBOAT_REPO");
+        let mut repo = context.repos.first().cloned();
         if let Scope::Hosts { spec, .. } = scope {
             let backup = spec.backup.clone().unwrap_or_default();
             cluster =
                 cluster.or(backup.cluster.unwrap_or(spec.cluster.clone()).to_string().parse().ok());
             repo = repo.or(backup.repo);
         }
-        let mut file = flags.config.clone();
-        let mut config = load_settings(flags.config.as_deref())?;
+        let mut file = context.config.clone();
         // The cures need the host's recipients and endpoints, also if its repository is named by URL.
         if matches!(scope, Scope::ThisHost { .. })
-            && let (None, Some(own)) = (&config, default_config::load())
+            && let (None, Some(own)) = (file.file(), context.config.host_settings())
             && cluster.as_ref().is_none_or(|name| own.cluster(name).is_some())
-            && let Some(section) = repo.as_deref().and_then(default_config::find_by_url)
+            && let Some(section) =
+                repo.as_deref().and_then(|url| context.config.find_host_repository(url))
         {
-            (config, repo, file) = (Some(own), Some(section.name), Some(DEFAULT_FILE.into()));
+            repo = Some(section.name.clone());
+            file = file.with_file(DEFAULT_FILE.as_ref());
         }
+        let config = file.settings()?;
         let configured = config.iter().flat_map(|config| &config.clusters);
         let mut matching = configured.filter(|configured| match (&cluster, scope) {
             (Some(name), _) => configured.name == *name,
@@ -78,41 +70,46 @@ impl Backups {
         // Backups of another cluster would make this host's etcd look as if it had lost data.
         if matches!(scope, Scope::ThisHost { endpoints, .. } if endpoints.is_empty())
             && config.as_ref().is_none_or(|config| config.cluster(&cluster).is_none())
-            && let Some((repo, own)) = repo.as_ref().zip(default_config::load())
+            && let Some((repo, own)) = repo.as_ref().zip(context.config.host_settings())
             && own.cluster(&cluster).is_none()
-            && own.repositories.iter().any(|it| it.name == *repo || default_config::is_at(it, repo))
+            && own.repositories.iter().any(|it| it.name == *repo || is_at(it, repo))
         {
             let message = format!("this host is not set up for the cluster {cluster}");
             let help = format!("run this on a host of {cluster}, or pass its --endpoints");
             return Err(Failure::new(Exit::Usage, message, help));
         }
-        let repository = RepositoryArgs { repo, config: file };
-        if repository.repo.is_some() {
+        let context = CommandContext { config: file.clone(), ..context.with_repo(repo) };
+        if context.repos.has_flag() {
             // Cures repeat the URL, so one with a password must be rejected first.
-            repository.place()?;
+            context.repository()?;
         }
-        Ok(Some(Self { repository, config, cluster }))
+        Ok(Some(Self { context, cluster }))
+    }
+
+    fn config(&self) -> Option<&Settings> {
+        self.context.config.usable_settings()
     }
 
     /// The cluster's section in the config file.
     pub(super) fn settings(&self) -> Option<&ClusterSettings> {
-        self.config.as_ref()?.cluster(&self.cluster)
+        self.config()?.cluster(&self.cluster)
     }
 
     /// The repository and the cluster, for another command.
     pub(super) fn selection(&self) -> Selection {
-        let has_several = self.config.as_ref().is_some_and(|it| it.repositories.len() > 1);
+        let has_several = self.config().is_some_and(|it| it.repositories.len() > 1);
         let own = self.settings().filter(|_| has_several);
         let own = own
             .and_then(|it| it.history_repository().or(it.repositories.first().map(String::as_str)));
-        let selection = Selection::default().with("repo", self.repository.repo.as_deref().or(own));
+        let selection = Selection::default()
+            .with("repo", self.context.repos.first().map(String::as_str).or(own));
         selection.with("cluster", [self.cluster.as_str()])
     }
 
     /// Whether the repository, too, comes from the config file.
     pub(super) fn is_configured(&self) -> bool {
-        let named = self.config.as_ref().zip(self.repository.repo.as_ref());
-        self.repository.repo.is_none()
+        let named = self.config().zip(self.context.repos.first());
+        self.context.repos.first().is_none()
             || self
                 .settings()
                 .and(named)
@@ -120,15 +117,15 @@ impl Backups {
     }
 
     pub(super) async fn read_status(&self) -> Result<StatusReport, Failure> {
-        let sources = match (&self.config, self.settings()) {
-            (Some(config), Some(cluster)) if self.repository.repo.is_none() => {
+        let sources = match (self.config(), self.settings()) {
+            (Some(config), Some(cluster)) if self.context.repos.first().is_none() => {
                 let named = cluster.repositories.iter().filter_map(|name| config.repository(name));
                 let open = |each| StatusSource::configured(config, each, report_waiting());
                 named.map(open).map(StatusSource::without_etcd).collect()
             }
             _ => {
-                let place = self.repository.place()?;
-                let keys = place.tag_keys(&Default::default())?;
+                let place = self.context.repository()?;
+                let keys = place.tag_keys()?;
                 vec![StatusSource::unconfigured(place.store).with_keys(keys)]
             }
         };
@@ -146,7 +143,7 @@ impl Backups {
         let Some((id, endpoints)) = examination.serving_cluster() else { return Ok(()) };
         let source = || {
             if let Some(cluster) = self.settings() {
-                let (connector, endpoints) = connect_as_configured(cluster)?;
+                let (connector, endpoints) = context.connect_as_configured(cluster)?;
                 return Ok(Source::Live { connector, endpoints });
             }
             let connector = match examination.connector() {
@@ -156,8 +153,7 @@ impl Backups {
             let endpoints = endpoints.iter().filter_map(|url| url.parse().ok()).collect();
             Ok(Source::Live { connector, endpoints })
         };
-        let job =
-            BackupArgs::default_job(&self.repository, self.config.as_ref(), &self.cluster, source)?;
+        let job = BackupArgs::default_job(&self.context, &self.cluster, None, source)?;
         // The config file, or a loopback URL of a cluster file, may lead to another cluster.
         if let Source::Live { connector, endpoints } = &job.source {
             let found = choose(connector, endpoints).await?.candidates[0].status.header.cluster_id;

@@ -38,6 +38,6 @@ pub(crate) fn print_dry_run(result: &DryRun) -> Result<(), Failure> {
 
 /// The error of a dry run, in one line.
 pub(crate) fn describe_refusal(failure: &Failure) -> String {
-    let text = super::one_line(failure).replace(":\n  ", ": ");
+    let text = etcd_live::one_line(&*failure.error).replace(":\n  ", ": ");
     Vec::from_iter(text.lines().map(str::trim)).join("; ")
 }

@@ -1,6 +1,6 @@
 //! `doctor --fix`: the plan, its confirmation, the backup, and the fixes.
 
-use super::{Doctor, one_line};
+use super::Doctor;
 use crate::{
     confirm::confirm,
     interrupt::Interrupt,
@@ -30,7 +30,7 @@ impl Doctor<'_> {
     pub(super) async fn fix(&self, examination: &Examination, diagnosis: &Diagnosis) -> FixOutcome {
         let mut outcome = FixOutcome::default();
         let failure = self.try_fix(examination, diagnosis, &mut outcome).await.err();
-        FixOutcome { error: failure.as_ref().map(one_line), failure, ..outcome }
+        FixOutcome { error: failure.as_ref().map(ToString::to_string), failure, ..outcome }
     }
 
     async fn try_fix(
@@ -46,8 +46,7 @@ impl Doctor<'_> {
         }
         let without_backup = |failure: &Failure| Failure {
             exit: failure.exit,
-            error: format!("cannot take a backup, so nothing was changed: {}", one_line(failure))
-                .into(),
+            error: format!("cannot take a backup, so nothing was changed: {failure}").into(),
             help: Some(suggest(BACKUP_HINT)),
         };
         let backups = match &self.backups {

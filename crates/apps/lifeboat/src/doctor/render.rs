@@ -8,9 +8,9 @@ const COMMAND_INDENT: &str = "       ";
 /// The lines between a finding's summary and its first command, so that this is within a report's first ten.
 const LINES_BEFORE_COMMAND: usize = 5;
 
-/// `repeat` is the command that repeats the diagnosis.
-pub(super) fn render(diagnosis: &Diagnosis, repeat: &str) -> String {
-    let mut text = format!("{}\n", summarize(diagnosis));
+/// All that follows the verdict. `repeat` is the command that repeats the diagnosis.
+pub(super) fn render_details(diagnosis: &Diagnosis, repeat: &str) -> String {
+    let mut text = format!("{}\n", describe_members(diagnosis));
     for finding in &diagnosis.condense_findings(repeat) {
         text.extend(finding.follows_from.is_none().then_some('\n'));
         text += &render_finding(finding);
@@ -52,7 +52,7 @@ fn describe_skipped(diagnosis: &Diagnosis) -> Vec<String> {
     groups.into_iter().map(describe).collect()
 }
 
-fn summarize(diagnosis: &Diagnosis) -> String {
+pub(super) fn render_verdict(diagnosis: &Diagnosis) -> String {
     let causes = diagnosis.findings.iter().filter(|it| it.follows_from.is_none());
     let faults = causes.clone().filter(|it| it.severity == Severity::Fault).count();
     let count =
@@ -69,7 +69,7 @@ fn summarize(diagnosis: &Diagnosis) -> String {
     let incomplete = incomplete.map(|it| it.check.describe()).collect::<Vec<_>>().join(", ");
     let membership = diagnosis.checks.iter().filter(|it| it.check == Check::OneCluster);
     let unreached = Vec::from_iter(membership.flat_map(|it| it.skipped.clone())).join(", ");
-    let verdict = match diagnosis.has_quorum {
+    match diagnosis.has_quorum {
         Some(true) if faults == 0 && !unreached.is_empty() => {
             format!("Incomplete: {} cannot be reached from here", escape_to_one_line(&unreached))
         }
@@ -78,14 +78,17 @@ fn summarize(diagnosis: &Diagnosis) -> String {
         }
         _ if faults == 0 && !diagnosis.complete => format!("{verdict}, but not fully checked"),
         _ => verdict,
-    };
+    }
+}
+
+fn describe_members(diagnosis: &Diagnosis) -> String {
     let quorum = if diagnosis.has_quorum == Some(true) { " The cluster has quorum." } else { "" };
     let members = diagnosis.members.iter().map(|member| {
         let version = member.version.as_ref().map(|it| format!(", {it}")).unwrap_or_default();
         format!("{} ({}{version})", member.name, member.state.replace('_', " "))
     });
     let members = members.collect::<Vec<_>>().join(", ");
-    format!("{verdict}.{quorum}\nExamined: {}", escape_to_one_line(&members))
+    format!(".{quorum}\nExamined: {}", escape_to_one_line(&members))
 }
 
 /// The cause, its evidence, and the steps of its cure.

@@ -1,8 +1,7 @@
 //! The flags of every command that looks inside a point.
 
 use crate::{
-    backups::{setting, spool_dir},
-    context::block_on,
+    context::{CommandContext, block_on},
     report::{Exit, Failure},
     source_args::{SourceArgs, is_point_in, report_choice},
 };
@@ -90,7 +89,7 @@ impl ViewArgs {
     pub(crate) fn check_target(&self, target: Option<&OsStr>) -> Result<(), Failure> {
         let Some(text) = target.and_then(OsStr::to_str) else { return Ok(()) };
         let name = text.split('@').next().unwrap_or(text);
-        if name.parse::<BackupId>().is_ok() && self.at().is_none() {
+        if BackupId::parse_short(name).is_some() && self.at().is_none() {
             return Err(refuse_target(text, "the name of a backup", "--at"));
         }
         if self.is_unread_file(text) {
@@ -136,12 +135,12 @@ impl ViewArgs {
         format!("{scheme}://{}", rest.rsplit('@').next().unwrap_or_default())
     }
 
-    /// Opens the source. Call this inside the runtime that will read from it.
-    pub(crate) async fn inspector(&self) -> Result<Inspector, Failure> {
-        let spool = spool_dir(self.spool_dir.as_ref(), &self.source_args.repository)?;
-        let source = self.source_args.open(self.from.as_deref(), spool)?;
+    /// Opens the source.
+    pub(crate) async fn inspector(&self, context: &CommandContext) -> Result<Inspector, Failure> {
+        let spool = context.spool_dir(self.spool_dir.as_ref())?;
+        let source = self.source_args.open(context, self.from.as_deref(), spool)?;
         let mut inspector = source.into_inspector(self.etcd_prefix.clone()).await?;
-        let variable = || setting(None, "LIFEBOAT_CACHE_DIR").map(PathBuf::from);
+        let variable = || context.variables.path("LIFEBOAT_CACHE_DIR");
         match self.cache_dir.clone().or_else(variable) {
             Some(directory) => {
                 inspector.cache = PointCache::new(&directory, inspector.options.notices.clone());
@@ -152,9 +151,9 @@ impl ViewArgs {
     }
 
     /// Opens the source at `--at`, and reports which point was used.
-    pub(crate) fn open(&self) -> Result<View, Failure> {
+    pub(crate) fn open(&self, context: &CommandContext) -> Result<View, Failure> {
         block_on(async {
-            let inspector = self.inspector().await?;
+            let inspector = self.inspector(context).await?;
             let view = inspector.view(self.at().unwrap_or(&RestorePoint::Latest)).await?;
             report_view(&view);
             Ok(view)

@@ -6,7 +6,7 @@ use super::{
     render::KeyJson,
 };
 use crate::{
-    connection::ConnectionArgs,
+    context::connection::ConnectionArgs,
     context::{CommandContext, block_on},
     control_characters::escape_bytes,
     output::{self, Format, escape_to_one_line},
@@ -86,7 +86,7 @@ impl DeletedArgs {
         let is_all = self.all || selection.is_one_kind();
         let follow = if is_all { Follow::AllDeletions } else { Follow::Deletions };
         let timeline = block_on(async {
-            let inspector = self.past.view.inspector().await?;
+            let inspector = self.past.view.inspector(context).await?;
             let mut timeline =
                 self.past.open(&inspector, &selection, follow, Some(DEFAULT_WINDOW)).await?;
             timeline.read_all().await?;

@@ -7,6 +7,7 @@ use super::{
 use crate::{
     context::{CommandContext, block_on},
     control_characters::escape_bytes,
+    operand::is_file_name,
     output::{self, Format},
     report::Failure,
     selection::suggest,
@@ -68,20 +69,13 @@ enum AgainstArg {
 impl FromStr for AgainstArg {
     type Err = String;
 
-    /// Any word is a valid backup name, but only a word that starts with a revision can match one.
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let is_path = Path::new(text).exists();
-        let is_name = !is_path
-            && text.starts_with(|c: char| c.is_ascii_digit())
-            && !text.contains(['/', '.']);
         match text.parse() {
             _ if text == "live" => Ok(Self::Live),
-            Ok(RestorePoint::Backup(_)) if !is_name && !is_path && !text.contains(['/', '.']) => {
-                Err("no such file; expected `live`, a point such as latest, revision:N or time:1h, \
-                     or a snapshot"
-                    .to_owned())
+            Ok(RestorePoint::Backup(_)) if is_file_name(text) => {
+                Ok(Self::Snapshot(text.to_owned()))
             }
-            Ok(RestorePoint::Backup(_)) if !is_name => Ok(Self::Snapshot(text.to_owned())),
             Err(_) if is_path || text.contains("://") => Ok(Self::Snapshot(text.to_owned())),
             point => point.map(Self::Point).map_err(|error: units::InvalidPoint| error.to_string()),
         }
@@ -92,12 +86,12 @@ impl DiffArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
         self.view.check_target(self.selection.to_selection().target.as_deref())?;
         block_on(async {
-            let (view, other) = self.open_views().await?;
+            let (view, other) = self.open_views(context).await?;
             let cluster = view.point().map(|point| &point.access.cluster);
-            let live = || self.view.source_args.live_cluster(context, cluster);
+            let live = || context.connect_to_cluster_of(cluster);
             let live = other.is_none().then(live).transpose()?;
             let format = context.format;
-            // Comparing blocks, and this runtime must keep running to download encryption keys.
+            // Comparing blocks.
             let compare = tokio::task::spawn_blocking(move || {
                 let against = match live {
                     Some((connector, endpoints)) => {
@@ -157,14 +151,15 @@ impl DiffArgs {
     }
 
     /// Opens the point, and the other side unless that is the live cluster.
-    async fn open_views(&self) -> Result<(View, Option<View>), Failure> {
+    async fn open_views(&self, context: &CommandContext) -> Result<(View, Option<View>), Failure> {
         let at = self.view.at().cloned().unwrap_or(RestorePoint::Latest);
-        let inspector = self.view.inspector().await?;
+        let inspector = self.view.inspector(context).await?;
         let other = match &self.against {
             AgainstArg::Live => None,
             AgainstArg::Point(point) => Some((inspector.clone(), point.clone())),
             AgainstArg::Snapshot(location) => {
-                let other = self.view.source_args.inspect_external(&inspector, location)?;
+                let other =
+                    self.view.source_args.inspect_external(context, &inspector, location)?;
                 Some((other, RestorePoint::Latest))
             }
         };

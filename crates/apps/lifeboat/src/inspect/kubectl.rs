@@ -2,7 +2,7 @@
 
 use super::{kubeconfig::ClientFiles, serve::ApiArgs};
 use crate::{
-    context::block_on,
+    context::{CommandContext, block_on},
     interrupt::Interrupt,
     report::{Exit, Failure},
     selection::suggest,
@@ -41,24 +41,24 @@ pub(crate) struct KubectlArgs {
 }
 
 impl KubectlArgs {
-    pub(crate) fn run(self) -> Result<(), Failure> {
+    pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
         if let Some(flag) = self.arguments.iter().find_map(|a| cluster_flag(&a.to_string_lossy())) {
             let message =
                 format!("kubectl's {flag} is not allowed: it could select a live cluster");
             return Err(Failure::new(Exit::Usage, message, "remove it to read the backup"));
         }
         self.api.view.check_target(Some(&self.arguments[0]))?;
-        let kubectl = find_program("kubectl").ok_or_else(|| {
+        let kubectl = find_program(context, "kubectl").ok_or_else(|| {
             let help =
                 suggest("install kubectl, or use `lifeboat inspect ls` and `lifeboat inspect get`");
             Failure::new(Exit::Failed, "kubectl was not found in PATH", help)
         })?;
-        let view = self.api.view.open()?;
+        let view = self.api.view.open(context)?;
         let interrupt = Interrupt::watch()?;
         let code = block_on(async {
             let server = self.api.bind(view).await?;
             let files = ClientFiles::create(None, &server)?;
-            let mut child = self.command(&kubectl, &files).spawn().map_err(|error| {
+            let mut child = self.command(context, &kubectl, &files).spawn().map_err(|error| {
                 let message = format!("cannot run {}", kubectl.display());
                 Failure::caused(Exit::Failed, message, &error, "check that `kubectl version` runs")
             })?;
@@ -84,14 +84,14 @@ impl KubectlArgs {
         if code == 0 { Ok(()) } else { std::process::exit(code) }
     }
 
-    fn command(&self, kubectl: &Path, files: &ClientFiles) -> Command {
+    fn command(&self, context: &CommandContext, kubectl: &Path, files: &ClientFiles) -> Command {
         let mut command = Command::new(kubectl);
         // The defaults and aliases of a kuberc file can select another cluster too.
         command.envs(files.variables()).env("KUBERC", "off");
         // Flags override a wrapper script's kubeconfig, and old releases have no KUBECACHEDIR. But
         // kubectl accepts no flag before the name of a plugin.
         let first = self.arguments[0].to_string_lossy().replace('-', "_");
-        if find_program(&format!("kubectl-{first}")).is_none() {
+        if find_program(context, &format!("kubectl-{first}")).is_none() {
             command.arg("--kubeconfig").arg(&files.kubeconfig).arg("--cache-dir").arg(&files.cache);
         }
         command.args(&self.arguments);
@@ -110,8 +110,8 @@ fn cluster_flag(argument: &str) -> Option<&'static str> {
     }
 }
 
-fn find_program(name: &str) -> Option<PathBuf> {
-    env::split_paths(&env::var_os("PATH")?)
+fn find_program(context: &CommandContext, name: &str) -> Option<PathBuf> {
+    env::split_paths(context.variables.get("PATH")?)
         .map(|directory| Path::new(".").join(directory).join(name))
         .find(|program| program.is_file() && access(program, Access::EXEC_OK).is_ok())
 }

@@ -42,7 +42,7 @@ impl ListArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
         let selection = self.selection.to_selection();
         self.view.check_target(selection.target.as_deref())?;
-        let view = self.view.open()?;
+        let view = self.view.open(context)?;
         let filter = selection.resolve(&view)?.with_key_as_prefix();
         let mut keys = view.select(&filter).map(|kv| kv.map_err(Failure::from)).peekable();
         if keys.peek().is_none() {

@@ -115,7 +115,7 @@ impl<'a> DumpedJson<'a> {
 impl GetArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
         self.view.check_target(Some(&self.target))?;
-        let view = self.view.open()?;
+        let view = self.view.open(context)?;
         let kv = self.find_one(&view)?;
         let mut read = DumpedJson::read(&view, &kv, self.show_secrets);
         if let Some(error) = read.error.take() {
@@ -184,9 +184,9 @@ impl GetArgs {
 }
 
 impl DumpArgs {
-    pub(crate) fn run(self) -> Result<(), Failure> {
+    pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
         self.view.check_target(self.prefix.as_deref())?;
-        let view = self.view.open()?;
+        let view = self.view.open(context)?;
         self.view.check_unmatched_key(self.prefix.as_deref(), &view)?;
         let (mut masked, mut unreadable) = (0, 0);
         let mut first_error: Option<InspectError> = None;

@@ -57,7 +57,7 @@ pub(crate) struct ServeArgs {
 
 impl ServeArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
-        let view = self.api.view.open()?;
+        let view = self.api.view.open(context)?;
         let revision = view.revision();
         let interrupt = Interrupt::watch()?;
         block_on(async {

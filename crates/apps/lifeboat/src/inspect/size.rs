@@ -54,7 +54,7 @@ impl SizeArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
         let selection = self.selection.to_selection();
         self.view.check_target(selection.target.as_deref())?;
-        let view = self.view.open()?;
+        let view = self.view.open(context)?;
         let filter = selection.resolve(&view)?.with_key_as_prefix();
         let report = view.measure(&filter)?;
         if report.keys == 0 {

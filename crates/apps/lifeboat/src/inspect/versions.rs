@@ -56,7 +56,7 @@ impl VersionsArgs {
         let (target, namespace) = (Some(self.target.clone()), self.namespace.clone());
         let selection = Selection { target, namespace, ..Selection::default() };
         let timeline = block_on(async {
-            let inspector = self.past.view.inspector().await?;
+            let inspector = self.past.view.inspector(context).await?;
             let mut timeline =
                 self.past.open(&inspector, &selection, Follow::Versions, None).await?;
             if !timeline.is_named() {

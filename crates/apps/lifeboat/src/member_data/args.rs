@@ -2,9 +2,8 @@
 
 use super::{RepositoryBackups, rancher::LocalSnapshots};
 use crate::{
-    backups::{IdentityArgs, RepositoryArgs},
     commands::findings::print_finding,
-    context::block_on,
+    context::{CommandContext, Keys, block_on},
     encryption_at_rest::EncryptionArgs,
     other_etcd::is_other_etcd,
     report::Failure,
@@ -14,7 +13,7 @@ use backup::{
     fetch::{From as FetchFrom, fetch},
 };
 use data_dir::{HistoryPoint, StoppedMember};
-use repository::ClusterName;
+
 use snapshot::{DigestRule, Finding, Snapshot, Verified};
 use std::{
     path::{Path, PathBuf},
@@ -71,26 +70,24 @@ impl FromStr for MemberPoint {
     }
 }
 
-/// The repository in which a backup is looked for, for commands that have none otherwise
-#[derive(Clone, Debug, clap::Args)]
-pub(crate) struct BaseRepositoryArgs {
-    #[command(flatten)]
-    pub(super) repository: RepositoryArgs,
-
-    /// Cluster name, if the repository has several [env: LIFEBOAT_CLUSTER]
-    #[arg(long, value_name = "NAME", help_heading = "Repository")]
-    pub(super) cluster: Option<ClusterName>,
-
-    #[command(flatten)]
-    pub(super) identities: IdentityArgs,
-}
-
 impl BaseArgs {
+    /// Like [`Self::add_to`], and also adds the repository, if one is named.
+    pub(crate) fn add_with_repository(
+        &self,
+        context: &CommandContext,
+        member: StoppedMember,
+        spool: &Path,
+    ) -> Result<StoppedMember, Failure> {
+        let backups = RepositoryBackups::if_named(context, spool);
+        let backups = backups.filter(|_| !is_other_etcd(context, &member.data_dir));
+        self.add_to(StoppedMember { backups, ..member }, &context.keys, spool)
+    }
+
     /// Adds the snapshots, each proved, and the other members. `spool` is where packed ones are unpacked.
     pub(crate) fn add_to(
         &self,
         member: StoppedMember,
-        identities: &IdentityArgs,
+        identities: &Keys,
         spool: &Path,
     ) -> Result<StoppedMember, Failure> {
         let bases =
@@ -119,29 +116,10 @@ impl StateArgs {
     }
 }
 
-impl BaseRepositoryArgs {
-    /// Adds the repository, if one is named, and the bases.
-    pub(crate) fn add_to(
-        &self,
-        member: StoppedMember,
-        bases: &BaseArgs,
-        spool: &Path,
-    ) -> Result<StoppedMember, Failure> {
-        let backups = RepositoryBackups::if_named(
-            &self.repository,
-            self.cluster.as_ref(),
-            &self.identities,
-            spool,
-        )
-        .filter(|_| !is_other_etcd(&member.data_dir, &self.repository, self.cluster.as_ref()));
-        bases.add_to(StoppedMember { backups, ..member }, &self.identities, spool)
-    }
-}
-
 /// Unpacks and proves a snapshot file. A copied `db` has no digest, and is taken by its pages and records.
 pub(super) fn open_snapshot(
     file: &Path,
-    identities: &IdentityArgs,
+    identities: &Keys,
     spool: &Path,
 ) -> Result<Snapshot<Verified>, Failure> {
     open_snapshot_with(file, identities, spool, &mut |finding| print_finding(&finding))
@@ -150,7 +128,7 @@ pub(super) fn open_snapshot(
 /// Like [`open_snapshot`], but passes the findings to `on_finding` instead of printing them.
 pub(super) fn open_snapshot_with(
     file: &Path,
-    identities: &IdentityArgs,
+    identities: &Keys,
     spool: &Path,
     on_finding: &mut dyn FnMut(Finding),
 ) -> Result<Snapshot<Verified>, Failure> {

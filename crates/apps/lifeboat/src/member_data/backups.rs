@@ -2,9 +2,9 @@
 
 use super::args::open_snapshot;
 use crate::{
-    backups::{IdentityArgs, RepositoryArgs, Show, one_cluster},
+    backups::Show,
     commands::findings::print_finding,
-    context::block_on,
+    context::{CommandContext, Keys, block_on},
     report::Failure,
 };
 use backup::{
@@ -15,7 +15,7 @@ use data_dir::BackupSupply;
 use jiff::Timestamp;
 use kube_encryption::{KeySamples, Keyring};
 use repository::{
-    ClusterName, Manifest,
+    Manifest,
     listing::{State, Target},
 };
 use snapshot::{DigestRule, Snapshot, Verified};
@@ -27,34 +27,25 @@ use units::Revision;
 
 #[derive(Debug)]
 pub(crate) struct RepositoryBackups {
-    pub(super) repository: RepositoryArgs,
-    pub(super) cluster: Option<ClusterName>,
-    pub(super) identities: IdentityArgs,
+    pub(super) context: CommandContext,
     pub(super) spool: PathBuf,
 }
 
 impl RepositoryBackups {
     pub(crate) fn if_named(
-        repository: &RepositoryArgs,
-        cluster: Option<&ClusterName>,
-        identities: &IdentityArgs,
+        context: &CommandContext,
         spool: &Path,
     ) -> Option<Arc<dyn BackupSupply>> {
-        let (repository, cluster, identities) =
-            (repository.clone(), cluster.cloned(), identities.clone());
-        repository.is_given().then(|| {
-            Arc::new(Self { repository, cluster, identities, spool: spool.to_owned() }) as _
-        })
+        let backups = Self { context: context.clone(), spool: spool.to_owned() };
+        context.has_repository().then(|| Arc::new(backups) as _)
     }
 
     pub(super) fn fetch_backup(
         &self,
         wanted: &Target,
     ) -> Result<(Snapshot<Verified>, Manifest), Failure> {
-        let place = self.repository.place()?;
         block_on(async {
-            let repository = place.open(&self.identities).await?;
-            let cluster = one_cluster(&repository, self.cluster.as_ref()).await?;
+            let (place, repository, cluster) = self.context.open_cluster().await?;
             let manifest = repository
                 .backups_near(&cluster, wanted, Timestamp::now())
                 .await?
@@ -63,10 +54,8 @@ impl RepositoryBackups {
                 .manifest
                 .clone();
             info_line!("fetching backup {}", manifest.id);
-            let (identities, watcher) = (
-                place.identities(&self.identities, &manifest)?,
-                Show::reading(manifest.db.bytes).watcher(),
-            );
+            let (identities, watcher) =
+                (place.identities(&manifest)?, Show::reading(manifest.db.bytes).watcher());
             let from = FetchFrom::Backup {
                 store: place.store.clone(),
                 manifest: Box::new(manifest.clone()),
@@ -83,11 +72,11 @@ impl RepositoryBackups {
 impl BackupSupply for RepositoryBackups {
     fn list(&self, up_to: Revision) -> Result<Vec<String>, String> {
         let listing = block_on(async {
-            let repository = self.repository.place()?.open(&self.identities).await?;
-            Ok(repository.backups(&one_cluster(&repository, self.cluster.as_ref()).await?).await?)
+            let (_, repository, cluster) = self.context.open_cluster().await?;
+            Ok(repository.backups(&cluster).await?)
         });
         let sound = listing
-            .map_err(describe_failure)?
+            .map_err(|failure| failure.describe())?
             .backups
             .into_iter()
             .filter(|backup| backup.state == State::Whole && !backup.is_damaged);
@@ -100,21 +89,19 @@ impl BackupSupply for RepositoryBackups {
     fn fetch(&self, name: &str) -> Result<Snapshot<Verified>, String> {
         self.fetch_backup(&Target::Name(name.to_owned()))
             .map(|(snapshot, _)| snapshot)
-            .map_err(describe_failure)
+            .map_err(|failure| failure.describe())
     }
 
     fn find_keyring(&self, samples: &KeySamples) -> Keyring {
         // A result that depends on a missing key reports that itself.
         let warn = |reason| stderr_line!("note: {reason}");
         let found = block_on(async {
-            let place = self.repository.place()?;
-            let repository = place.open(&self.identities).await?;
-            let cluster = one_cluster(&repository, self.cluster.as_ref()).await?;
-            let identities = place.configured_identities(&self.identities)?;
+            let (place, repository, cluster) = self.context.open_cluster().await?;
+            let identities = place.configured_identities()?;
             Ok(find_included_keys((&repository, &cluster), None, &identities, samples, &warn).await)
         });
         found.unwrap_or_else(|failure| {
-            let reason = describe_failure(failure);
+            let reason = failure.describe();
             warn(format!("cannot search the backups for an encryption configuration: {reason}"));
             Keyring::default()
         })
@@ -124,7 +111,7 @@ impl BackupSupply for RepositoryBackups {
 #[derive(Debug)]
 pub(crate) struct FileBackup {
     pub(crate) file: PathBuf,
-    pub(crate) identities: IdentityArgs,
+    pub(crate) identities: Keys,
     pub(crate) spool: PathBuf,
 }
 
@@ -134,10 +121,7 @@ impl BackupSupply for FileBackup {
     }
 
     fn fetch(&self, _: &str) -> Result<Snapshot<Verified>, String> {
-        open_snapshot(&self.file, &self.identities, &self.spool).map_err(describe_failure)
+        open_snapshot(&self.file, &self.identities, &self.spool)
+            .map_err(|failure| failure.describe())
     }
-}
-
-pub(super) fn describe_failure(failure: Failure) -> String {
-    failure.render().trim_start_matches("error: ").trim_end().replace('\n', "; ")
 }

@@ -1,8 +1,7 @@
-use super::{
-    BaseArgs, BaseRepositoryArgs, RepositoryBackups, args::open_snapshot, report::TimeBoundsJson,
-};
+use super::{BaseArgs, RepositoryBackups, args::open_snapshot, report::TimeBoundsJson};
+use crate::context::flags;
 use crate::{
-    backups::{Show, one_cluster, spool_dir},
+    backups::Show,
     commands::findings::print_finding,
     context::{CommandContext, block_on},
     control_characters::escape_bytes,
@@ -46,6 +45,7 @@ const HEADERS: [&str; 7] = ["REVISION", "WRITTEN", "CHANGE", "KEY", "BYTES", "LE
 ///   lifeboat log /var/lib/etcd /registry/namespaces/ --limit 20
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
+#[command(args(flags::repository()), arg(flags::cluster()), args(flags::keys()))]
 pub(crate) struct LogArgs {
     /// Data directory or snapshot file; with --repo, `history`, `newest`, a backup name or a point
     /// such as mark:NAME
@@ -85,9 +85,6 @@ pub(crate) struct LogArgs {
 
     #[command(flatten)]
     bases: BaseArgs,
-
-    #[command(flatten)]
-    repository: BaseRepositoryArgs,
 }
 
 /// One line of the JSON output.
@@ -117,9 +114,9 @@ impl LogArgs {
             with_values: self.value,
         };
         if self.source.as_os_str() == "history"
-            && (self.repository.repository.is_given() || !self.source.exists())
+            && (context.has_repository() || !self.source.exists())
         {
-            return self.print_page(context, &block_on(self.read_history(&query))?, "");
+            return self.print_page(context, &block_on(self.read_history(context, &query))?, "");
         }
         if self.timeline.is_some() {
             return Err(Failure::new(
@@ -131,12 +128,12 @@ impl LogArgs {
         if !self.source.is_dir() || self.is_chain() {
             return self.print_page(
                 context,
-                &self.read_backup(&query)?,
+                &self.read_backup(context, &query)?,
                 "an older backup has earlier changes",
             );
         }
         let member = StoppedMember::new(&self.source, self.wal_dir.clone());
-        let member = self.repository.add_to(member, &self.bases, &self.spool()?)?;
+        let member = self.bases.add_with_repository(context, member, &context.spool_dir(None)?)?;
         let page = list_changes(&member, &query)?;
         page.warnings.iter().for_each(|warning| warning!("{warning}"));
         match self.follow {
@@ -149,7 +146,11 @@ impl LogArgs {
         }
     }
 
-    async fn read_history(&self, query: &ChangeQuery) -> Result<ChangePage, Failure> {
+    async fn read_history(
+        &self,
+        context: &CommandContext,
+        query: &ChangeQuery,
+    ) -> Result<ChangePage, Failure> {
         if self.follow {
             return Err(Failure::new(
                 Exit::Usage,
@@ -157,20 +158,20 @@ impl LogArgs {
                 "specify the data directory of a running member",
             ));
         }
-        let place = self.repository.repository.place()?;
-        let repository = place.open(&self.repository.identities).await?;
-        let access = HistoryAccess {
-            cluster: one_cluster(&repository, self.repository.cluster.as_ref()).await?,
-            repository,
-            identities: place.configured_identities(&self.repository.identities)?,
-            spool_dir: self.spool()?,
-        };
+        let (place, repository, cluster) = context.open_cluster().await?;
+        let identities = place.configured_identities()?;
+        let access =
+            HistoryAccess { cluster, repository, identities, spool_dir: context.spool_dir(None)? };
         let page = access.list_changes(self.timeline, query).await?;
         page.warnings.iter().for_each(|warning| warning!("{warning}"));
         Ok(page)
     }
 
-    fn read_backup(&self, query: &ChangeQuery) -> Result<ChangePage, Failure> {
+    fn read_backup(
+        &self,
+        context: &CommandContext,
+        query: &ChangeQuery,
+    ) -> Result<ChangePage, Failure> {
         if self.follow {
             let message = format!("cannot follow {}: not a data directory", self.source.display());
             return Err(Failure::new(
@@ -179,37 +180,31 @@ impl LogArgs {
                 "specify the data directory of a running member",
             ));
         }
-        let (BaseRepositoryArgs { repository, cluster, identities }, spool) =
-            (self.repository.clone(), self.spool()?);
-        let point = self.source.to_str().filter(|_| repository.is_given() && !self.source.exists());
+        let spool = context.spool_dir(None)?;
+        let point =
+            self.source.to_str().filter(|_| context.has_repository() && !self.source.exists());
         let (snapshot, made) = match point.and_then(|point| point.parse().ok()) {
             // Unlike `--at latest`, this has always meant the latest backup, without history.
             Some(RestorePoint::Latest) => {
-                let backups = RepositoryBackups { repository, cluster, identities, spool };
+                let backups = RepositoryBackups { context: context.clone(), spool };
                 let (snapshot, manifest) = backups.fetch_backup(&Target::Newest)?;
                 (snapshot, Some(manifest.finished))
             }
             Some(at) => {
-                let place = repository.place()?;
-                let source = OpenedSource::repository(place, cluster, &identities, at, spool)?;
+                let source = OpenedSource::repository(context, context.repository()?, at, spool)?;
                 block_on(fetch_point(source.with_keyring(self.encryption.load()?)))?
             }
             None if self.source.is_dir() => {
                 let (from, at) = (FetchFrom::File(self.source.clone()), RestorePoint::Latest);
                 let source =
-                    OpenedSource::external(from, DigestRule::Required, &identities, at, spool)?;
+                    OpenedSource::external(from, DigestRule::Required, &context.keys, at, spool)?;
                 block_on(fetch_point(source))?
             }
-            None => (open_snapshot(&self.source, &identities, &spool)?, None),
+            None => (open_snapshot(&self.source, &context.keys, &spool)?, None),
         };
         Ok(list_changes_of_snapshot(&snapshot, made, query)?)
     }
 
-    fn spool(&self) -> Result<PathBuf, Failure> {
-        spool_dir(None, &self.repository.repository)
-    }
-
-    /// Returns true if the directory holds the files of etcd-backup-restore.
     fn is_chain(&self) -> bool {
         let from = FetchFrom::File(self.source.clone());
         !self.source.join("member").exists()

@@ -1,7 +1,7 @@
 //! The data directory of k3s and RKE2, `SERVER/db/etcd`, and their snapshots next to it.
 
-use super::{args::open_snapshot_with, backups::describe_failure};
-use crate::backups::IdentityArgs;
+use super::args::open_snapshot_with;
+use crate::context::Keys;
 use data_dir::BackupSupply;
 use snapshot::{Snapshot, Verified};
 use std::{
@@ -16,7 +16,7 @@ use units::Revision;
 #[derive(Debug)]
 pub(super) struct LocalSnapshots {
     dir: PathBuf,
-    identities: IdentityArgs,
+    identities: Keys,
     spool: PathBuf,
 }
 
@@ -24,7 +24,7 @@ impl LocalSnapshots {
     /// A cluster reset renames the data directory to `etcd-old-TIME`, which is recognised too.
     pub(super) fn find(
         data_dir: &Path,
-        identities: &IdentityArgs,
+        identities: &Keys,
         spool: &Path,
     ) -> Option<Arc<dyn BackupSupply>> {
         // Either the data directory or the path to it may be a link to another disk.
@@ -61,7 +61,7 @@ impl BackupSupply for LocalSnapshots {
                 .inspect_err(|_| {
                     stderr_line!("note: skipped {name}: not a readable, intact snapshot");
                 })
-                .map_err(describe_failure)?;
+                .map_err(|failure| failure.describe())?;
         // The user did not choose this file, so it must not be a copy of a running database.
         snapshot.stored_digest().map(|_| snapshot).ok_or("it has no SHA-256 checksum".to_owned())
     }

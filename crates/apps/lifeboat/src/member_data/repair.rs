@@ -1,9 +1,8 @@
 use super::{
-    BaseRepositoryArgs, StateArgs, StateJson, print_first_findings,
-    report::report_state_with_warnings, report_state,
+    StateArgs, StateJson, print_first_findings, report::report_state_with_warnings, report_state,
 };
+use crate::context::flags;
 use crate::{
-    backups::one_cluster,
     context::{CommandContext, block_on},
     doctor::{
         cure_check::{CureCheckArgs, describe_refusal, print_dry_run},
@@ -12,7 +11,7 @@ use crate::{
     interrupt::Interrupt,
     loss::{on_loss, print_accepted},
     output::{self, Format, humanize_bytes},
-    report::{Exit, Failure},
+    report::{Exit, Failure, help},
     warnings,
 };
 use advice::{OnLoss, quote_local_path};
@@ -45,6 +44,7 @@ const LOCK_WAIT: Duration = Duration::from_millis(300);
 ///   lifeboat repair /var/lib/etcd --dry-run
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
+#[command(args(flags::repository()), arg(flags::cluster()), args(flags::keys()))]
 pub(crate) struct RepairArgs {
     /// Data directory (the parent of `member`)
     #[arg(id = "member_dir", value_name = "DIR")]
@@ -76,9 +76,6 @@ pub(crate) struct RepairArgs {
     state: StateArgs,
 
     #[command(flatten)]
-    repository: BaseRepositoryArgs,
-
-    #[command(flatten)]
     check: CureCheckArgs,
 }
 
@@ -86,8 +83,9 @@ pub(crate) struct RepairArgs {
 struct RepairJson<'a> {
     /// `sound`, `planned` or `repaired`.
     result: &'static str,
-    /// The released name of `result`.
+    /// The same as `result`. The manual shows both names.
     outcome: &'static str,
+
     member: &'a str,
     member_id: String,
     cluster_size: usize,
@@ -105,7 +103,7 @@ impl RepairArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
         if self.check.is_requested() {
             let refuse = |failure: Failure| DryRun::Refused(describe_refusal(&failure));
-            return print_dry_run(&self.check_cure().unwrap_or_else(refuse));
+            return print_dry_run(&self.check_cure(context).unwrap_or_else(refuse));
         }
         let mut member = self.state.choose_state(&self.data_dir, self.wal_dir.clone())?;
         member.prefer_wal = self.prefer_wal;
@@ -119,7 +117,7 @@ impl RepairArgs {
             return output::print_result(&self.render_undo(context, &undone));
         }
         let spool = self.aside_dir.clone().unwrap_or_else(std::env::temp_dir);
-        let member = self.repository.add_to(member, &self.state.bases, &spool)?;
+        let member = self.state.bases.add_with_repository(context, member, &spool)?;
         let diagnosis = self.ask_doctor(context, &member);
         if let Some(diagnosis) = &diagnosis {
             self.refuse_for_better_cure(&member, diagnosis)?;
@@ -151,9 +149,10 @@ impl RepairArgs {
     }
 
     /// The dry run for doctor.
-    fn check_cure(&self) -> Result<DryRun, Failure> {
+    fn check_cure(&self, context: &CommandContext) -> Result<DryRun, Failure> {
         let member = self.state.choose_state(&self.data_dir, self.wal_dir.clone())?;
-        let member = self.repository.add_to(member, &self.state.bases, &std::env::temp_dir())?;
+        let member =
+            self.state.bases.add_with_repository(context, member, &std::env::temp_dir())?;
         for _ in 0..LOCK_ATTEMPTS {
             return Ok(match plan_silently(&member, None) {
                 Ok(plan) if plan.database_bytes.is_some() => {
@@ -180,13 +179,15 @@ impl RepairArgs {
             return None;
         }
         info_line!("checking whether another cure keeps more data");
-        let BaseRepositoryArgs { repository, cluster, .. } = &self.repository;
+
         // Unlike a repair, doctor does not assume that a repository's only cluster is meant.
-        let cluster = cluster.clone().or_else(|| {
-            repository.repo.as_ref()?;
-            block_on(async { one_cluster(&repository.open().await?, None).await }).ok()
-        });
-        diagnose(context, repository, cluster, (!is_of_this_host).then_some(member))
+        let mut context = context.clone();
+        if context.repos.has_flag()
+            && let Ok((.., cluster)) = block_on(context.open_cluster())
+        {
+            context = context.with_cluster(Some(&cluster));
+        }
+        diagnose(&context, (!is_of_this_host).then_some(member))
     }
 
     /// Fails with doctor's cure if another source has more data, or the member must be replaced.
@@ -201,11 +202,14 @@ impl RepairArgs {
             Ok(plan) => plan,
             // Doctor has seen a mixture of old and new files.
             Err(RepairError::Unfinished { .. }) => return Ok(()),
+            // Its own hint is to stop etcd and retry.
             Err(error @ RepairError::State(OfflineError::InUse { .. })) => {
-                // Its own hint is to stop etcd and retry.
-                return Err(print_cure(Failure { help: None, ..error.into() }, diagnosis, fault));
+                return Err(print_cure(error.into(), None, diagnosis, fault));
             }
-            Err(error) => return Err(print_cure(error.into(), diagnosis, fault)),
+            Err(error) => {
+                let hint = help(&error);
+                return Err(print_cure(error.into(), Some(&hint), diagnosis, fault));
+            }
         };
         let revision = Outcome::of_state(&plan.state).revision.unwrap_or_default();
         let Some(fault) = diagnosis.find_better_cure(revision) else { return Ok(()) };
@@ -219,8 +223,8 @@ impl RepairArgs {
         let message = format!("refusing to repair the member: {reason}");
         let help = (plan.cluster_size == 1 && plan.database_bytes.is_some() && !member.salvage)
             .then(|| format!("to use this member's data anyway, pass --at revision:{revision}"));
-        let failure = Failure { exit: Exit::Refused, error: message.into(), help };
-        Err(print_cure(failure, diagnosis, fault))
+        let failure = Failure { exit: Exit::Refused, error: message.into(), help: None };
+        Err(print_cure(failure, help.as_deref(), diagnosis, fault))
     }
 
     /// Whether the directory is that of the etcd which doctor examines on this host.
@@ -249,7 +253,7 @@ impl RepairArgs {
         if let Some(diagnosis) = diagnosis.filter(|_| needs_other_cure && self.is_of_this_host())
             && let Some(fault) = diagnosis.faults().next()
         {
-            return print_cure(failure, diagnosis, fault);
+            return print_cure(failure, None, diagnosis, fault);
         }
         if let Some(found) = Installation::of_data_dir(&self.data_dir).filter(|_| is_running) {
             failure.help = Some(format!("stop etcd with `{}`, then retry", found.stop_command()));

@@ -6,6 +6,7 @@ use super::{
     next_commands::NextCommands,
     progress_view::show_progress,
 };
+use crate::context::CommandContext;
 use crate::{
     interrupt::Interrupt,
     output,
@@ -37,9 +38,9 @@ pub(crate) struct AdoptArgs {
 }
 
 impl AdoptArgs {
-    pub(super) fn run(self, next: &NextCommands) -> Result<(), Failure> {
+    pub(super) fn run(self, context: &CommandContext, next: &NextCommands) -> Result<(), Failure> {
         let spec = self.cluster.load_spec()?;
-        let runs = self.cluster.runs.open_store()?;
+        let runs = self.cluster.runs.open_store(context)?;
         let lock = runs.lock_cluster(&spec.cluster)?;
         let interrupt = Interrupt::watch()?;
         let mut fleet = self.patience.connect(&spec)?;

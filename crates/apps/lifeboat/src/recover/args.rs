@@ -2,7 +2,7 @@
 
 use super::progress_view::show_progress;
 use crate::{
-    backups::setting,
+    context::CommandContext,
     doctor::cure_check::CureCheckArgs,
     report::{Exit, Failure},
 };
@@ -47,7 +47,7 @@ pub(super) struct PatienceArgs {
     ///
     /// Without this flag, an unknown host or a refused connection fails immediately if the run has
     /// not started yet.
-    #[arg(long = "retry-for", alias = "patience", value_name = "TIME", value_parser = parse_patience)]
+    #[arg(long = "retry-for", value_name = "TIME", value_parser = parse_patience)]
     patience: Option<Duration>,
 }
 
@@ -77,7 +77,7 @@ pub(super) struct ProgramArgs {
 /// For the commands that can find the hosts themselves.
 pub(super) fn make_file_optional(file: clap::Arg) -> clap::Arg {
     file.required(false)
-        .help("Cluster file or snapshot file [default: find the hosts in the backups]")
+        .help("Cluster file, snapshot file, or a backup as for --at [default: find the hosts in the backups]")
 }
 
 impl ClusterArgs {
@@ -101,10 +101,9 @@ impl ClusterArgs {
 }
 
 impl RunsArgs {
-    pub(super) fn open_store(&self) -> Result<RunStore, Failure> {
-        let flag = self.state_dir.as_ref().map(|dir| dir.display().to_string());
-        let named = setting(flag.as_deref(), "LIFEBOAT_STATE_DIR").map(PathBuf::from);
-        let usual = || setting(None, "XDG_STATE_HOME").map(|dir| Path::new(&dir).join("lifeboat"));
+    pub(super) fn open_store(&self, context: &CommandContext) -> Result<RunStore, Failure> {
+        let named = self.state_dir.clone().or_else(|| context.variables.path("LIFEBOAT_STATE_DIR"));
+        let usual = || Some(context.variables.path("XDG_STATE_HOME")?.join("lifeboat"));
         let folder =
             named.or_else(usual).or_else(jobs::known::find_state_in_home).ok_or_else(|| {
                 Failure::new(

@@ -6,11 +6,11 @@ use super::{
     point::resolve_point,
     rescue::{RescueArgs, offer_member_data},
 };
+use crate::context::flags;
 use crate::{
-    backups::{IdentityArgs, RepositoryArgs, Show, join_names, load_settings, place, setting},
+    backups::Show,
     commands::findings::print_finding,
-    context::block_on,
-    default_config,
+    context::{CommandContext, block_on, join_names},
     encryption_at_rest::EncryptionArgs,
     loss::{on_loss, print_accepted},
     member_data::{FileBackup, RepositoryBackups, refuse_unread_wal},
@@ -56,13 +56,14 @@ pub(super) fn ask_for_backup() -> Failure {
 /// Which backup, and how it is read.
 #[expect(clippy::struct_excessive_bools, reason = "independent flags")]
 #[derive(Clone, Debug, clap::Args)]
+#[command(args(flags::repository()), args(flags::keys()))]
 pub(super) struct BackupArgs {
     /// Snapshot file or repository [default: from the cluster file]
     #[arg(long, value_name = "FILE|REPO", conflicts_with = "repo")]
     backup: Option<String>,
 
     /// Point in time: latest, revision:N, time:TIME, mark:NAME, before-delete:KEY,
-    /// before:KEY@REVISION or a backup name
+    /// before:KEY@REVISION or a backup's name, prefix or pin
     ///
     /// With --from-member: revision:N, time:TIME, before-delete:KEY or before:KEY@REVISION.
     #[arg(long, value_name = "POINT")]
@@ -120,24 +121,22 @@ pub(super) struct BackupArgs {
     encryption: EncryptionArgs,
 
     #[command(flatten)]
-    identities: IdentityArgs,
-
-    #[command(flatten)]
-    pub(super) repository: RepositoryArgs,
-
-    #[command(flatten)]
     pub(super) rescue: RescueArgs,
+}
+
+/// Finds and reads the backup that the flags and the context select.
+#[derive(Clone)]
+pub(super) struct BackupSelector {
+    pub(super) flags: BackupArgs,
+    context: CommandContext,
 
     /// Set if the backup's keys are not restored by a new run.
-    #[arg(skip)]
     pub(super) usage: Option<PointUse>,
 
     /// The running cluster, which a run compares the repository with.
-    #[arg(skip)]
     pub(super) live: Option<LiveState>,
 
     /// Whether the repository was chosen among those of the cluster.
-    #[arg(skip)]
     is_repo_chosen: bool,
 }
 
@@ -151,7 +150,13 @@ fn read_member_lists(source: &mut BackupSource) -> Result<(), Failure> {
     Ok(())
 }
 
-impl BackupArgs {
+impl BackupSelector {
+    pub(super) fn new(context: &CommandContext, flags: BackupArgs) -> Self {
+        // `--cluster` names the cluster in its file. The repository may have another name for it.
+        let context = context.with_cluster(None);
+        Self { flags, context, usage: None, live: None, is_repo_chosen: false }
+    }
+
     /// Takes a snapshot file that is in the place of the cluster file, as if --backup named it.
     pub(super) fn take_operand(&mut self, cluster: &mut ClusterArgs) -> Result<(), Failure> {
         cluster.spec.iter().try_for_each(|spec| refuse_point_operand(&spec.to_string_lossy()))?;
@@ -163,13 +168,13 @@ impl BackupArgs {
                 "omit one of them",
             ));
         }
-        self.backup = Some(file.to_string_lossy().into_owned());
+        self.flags.backup = Some(file.to_string_lossy().into_owned());
         Ok(())
     }
 
     pub(super) fn to_reader(&self) -> BackupReader {
         BackupReader {
-            spool_dir: self.spool_dir.clone(),
+            spool_dir: self.flags.spool_dir.clone(),
             on_loss: on_loss(),
             notices: print_notices(),
             watch: |bytes| Show::reading(bytes).watcher(),
@@ -184,14 +189,14 @@ impl BackupArgs {
         RecoveryOptions {
             cluster: cluster.to_owned(),
             has_point: self.has_point(),
-            has_member: self.rescue.is_requested(),
-            original: match (self.original_is_lost, self.no_backups) {
+            has_member: self.flags.rescue.is_requested(),
+            original: match (self.flags.original_is_lost, self.flags.no_backups) {
                 (true, _) => Some(Original::Lost),
                 (_, true) => Some(Original::InService),
                 _ => None,
             },
-            lost_hosts: self.lost_hosts.clone(),
-            unrelated_hosts: self.unrelated_hosts.clone(),
+            lost_hosts: self.flags.lost_hosts.clone(),
+            unrelated_hosts: self.flags.unrelated_hosts.clone(),
             ..RecoveryOptions::default()
         }
     }
@@ -199,19 +204,21 @@ impl BackupArgs {
     /// Selects the cluster of a command without a cluster file. The repository is opened only if
     /// nothing else names one, so that a run can resume while the store is down.
     pub(super) fn name_cluster(&mut self, given: Option<&str>) -> Result<String, Failure> {
-        let configured =
-            || match &load_settings(self.repository.config.as_deref()).ok()??.clusters[..] {
-                [only] if self.backup.is_none() => Some(only.name.to_string()),
-                _ => None,
-            };
-        let given = given.or(self.backup_cluster.as_ref().map(ClusterName::as_str));
-        if let Some(name) = setting(given, "LIFEBOAT_CLUSTER").or_else(configured) {
-            self.backup_cluster.get_or_insert(name.parse()?);
+        let configured = || match &self.context.config.usable_settings()?.clusters[..] {
+            [only] if self.flags.backup.is_none() => Some(only.name.to_string()),
+            _ => None,
+        };
+        let given = given.or(self.flags.backup_cluster.as_ref().map(ClusterName::as_str));
+        let given = given.or(self.context.clusters.first().map(String::as_str));
+        if let Some(name) = given.map(str::to_owned).or_else(configured) {
+            self.flags.backup_cluster.get_or_insert(name.parse()?);
             return Ok(name);
         }
         let place = match self.locate_backup(&ClusterSpec::default()) {
-            BackupLocation::Repo(repo) => place(&repo)?,
-            BackupLocation::Configured if self.repository.is_given() => self.repository.place()?,
+            BackupLocation::Repo(repo) => self.context.repository_at(&repo)?,
+            BackupLocation::Configured if self.context.has_repository() => {
+                self.context.repository()?
+            }
             _ => return Ok("etcd".to_owned()),
         };
         let known = block_on(async { Ok(Repository::open(place.store).await?.clusters().await?) })?;
@@ -238,7 +245,7 @@ impl BackupArgs {
             },
             BackupLocation::Repo(repo) => self.open_repository(spec, Some(&repo)),
             BackupLocation::Configured => match self.open_repository(spec, None) {
-                Err(_) if !self.repository.is_given() => Err(ask_for_backup()),
+                Err(_) if !self.context.has_repository() => Err(ask_for_backup()),
                 opened => opened,
             },
         }
@@ -250,32 +257,30 @@ impl BackupArgs {
         plan: &RecoveryPlan,
         folder: &Path,
     ) -> Option<Arc<dyn BackupSupply>> {
-        let spool = self.spool_dir.clone().unwrap_or_else(|| folder.to_owned());
-        let repository = match self.locate_backup(&plan.spec) {
+        let spool = self.flags.spool_dir.clone().unwrap_or_else(|| folder.to_owned());
+        let selected = match self.locate_backup(&plan.spec) {
             BackupLocation::File(file) => {
                 return Some(Arc::new(FileBackup {
                     file,
-                    identities: self.identities.clone(),
+                    identities: self.context.keys.clone(),
                     spool,
                 }));
             }
-            BackupLocation::Repo(repo) => {
-                RepositoryArgs { repo: Some(repo), ..self.repository.clone() }
-            }
-            BackupLocation::Configured => self.repository.clone(),
+            BackupLocation::Repo(repo) => self.context.with_repo(Some(repo)),
+            BackupLocation::Configured => self.context.clone(),
         };
         let cluster =
             plan.other_backup.as_ref().and_then(|backup| backup.cluster.as_ref()?.parse().ok());
         // The host's default repository is not searched unless it holds backups of this cluster.
-        if cluster.is_none() && default_config::fallback().is_some() {
+        if cluster.is_none() && self.context.config.is_fallback() {
             return None;
         }
-        RepositoryBackups::if_named(&repository, cluster.as_ref(), &self.identities, &spool)
+        RepositoryBackups::if_named(&selected.with_cluster(cluster.as_ref()), &spool)
     }
 
     /// Which point of the repository the flags ask for.
     fn repository_point(&self) -> Option<&RestorePoint> {
-        self.at.as_ref().map(|at| &at.point).filter(|_| !self.rescue.is_requested())
+        self.flags.at.as_ref().map(|at| &at.point).filter(|_| !self.flags.rescue.is_requested())
     }
 
     /// Finds the backup. It may be missing if a member's data can be restored.
@@ -284,16 +289,17 @@ impl BackupArgs {
         spec: &ClusterSpec,
     ) -> Result<Option<BackupSource>, Failure> {
         if self.wants_most_data(spec) {
-            if self.locate_backup(spec) == BackupLocation::Configured && !self.repository.is_given()
+            if self.locate_backup(spec) == BackupLocation::Configured
+                && !self.context.has_repository()
             {
                 return Ok(None);
             }
             self.choose_repository(spec)?;
         }
-        match (self.find_backup(spec), self.rescue.is_requested()) {
+        match (self.find_backup(spec), self.flags.rescue.is_requested()) {
             (Ok(mut source), _) => read_member_lists(&mut source).map(|()| Some(source)),
             (Err(failure), true) => {
-                stderr_line!("no backup to compare with: {}", failure.error);
+                stderr_line!("no backup to compare with: {failure}");
                 Ok(None)
             }
             (Err(failure), false) => Err(offer_member_data(failure)),
@@ -302,7 +308,7 @@ impl BackupArgs {
 
     /// Whether the user has named no point, no file and no member.
     pub(super) fn wants_most_data(&self, spec: &ClusterSpec) -> bool {
-        !self.rescue.is_requested()
+        !self.flags.rescue.is_requested()
             && self.usage.is_none()
             && !matches!(self.locate_backup(spec), BackupLocation::File(_))
             && select_point(self.repository_point(), spec) == Ok(RestorePoint::Latest)
@@ -310,12 +316,12 @@ impl BackupArgs {
 
     /// Whether `--at` selects a point other than the latest.
     pub(super) fn has_point(&self) -> bool {
-        self.at.as_ref().is_some_and(|at| at.point != RestorePoint::Latest)
+        self.flags.at.as_ref().is_some_and(|at| at.point != RestorePoint::Latest)
     }
 
     /// Whether a flag names the backup.
     pub(super) fn is_named(&self) -> bool {
-        self.backup.is_some() || self.repository.repo.is_some()
+        self.flags.backup.is_some() || self.context.repos.has_flag()
     }
 
     /// Finds the backup that an earlier run has chosen.
@@ -327,16 +333,16 @@ impl BackupArgs {
         let Some(point) = plan.backup.to_fixed_point() else {
             return self.open_file(Path::new(&plan.backup.from)).map(as_planned);
         };
-        let again = Self {
+        let flags = BackupArgs {
             at: Some(point.parse().map_err(explain_point)?),
             backup_cluster: plan.backup.cluster.as_deref().map(str::parse).transpose()?,
-            usage: self.usage.or(Some(PointUse::Resume)),
-            ..self.clone()
+            ..self.flags.clone()
         };
+        let again = Self { flags, usage: self.usage.or(Some(PointUse::Resume)), ..self.clone() };
         let open = |repo: Option<&str>| again.open_repository(&plan.spec, repo).map(as_planned);
         // The repository is opened as it is named now, with its options, or else by the plan's URL.
         // The default config file counts only for a run that was started with a config file.
-        let may_use_config = default_config::fallback().is_none()
+        let may_use_config = !self.context.config.is_fallback()
             || plan.request.as_ref().is_some_and(|request| request.config.is_some());
         match (self.shared_repository(&plan.spec), self.locate_backup(&plan.spec)) {
             (Some(repo), _) => open(Some(&repo)),
@@ -352,9 +358,12 @@ impl BackupArgs {
         let (file, repo) = match self.locate_backup(&ClusterSpec::default()) {
             BackupLocation::File(file) => (Some(file), None),
             BackupLocation::Repo(repo) => (None, Some(repo)),
-            BackupLocation::Configured => (None, Some(self.repository.repo.clone()?)),
+            BackupLocation::Configured => {
+                (None, Some(self.context.repos.flags().first().cloned()?))
+            }
         };
-        let cluster = self.backup_cluster.as_ref().and_then(|name| name.as_str().parse().ok());
+        let cluster =
+            self.flags.backup_cluster.as_ref().and_then(|name| name.as_str().parse().ok());
         Some(hosts::spec::BackupSource { repo, cluster, at: None, file })
     }
 
@@ -377,9 +386,9 @@ impl BackupArgs {
         match self.locate_backup(spec) {
             BackupLocation::Repo(repo) => Some(repo),
             BackupLocation::Configured
-                if self.repository.config.is_none() && default_config::fallback().is_none() =>
+                if !self.context.config.has_flag() && !self.context.config.is_fallback() =>
             {
-                self.repository.repo.clone()
+                self.context.repos.flags().first().cloned()
             }
             _ => None,
         }
@@ -390,14 +399,16 @@ impl BackupArgs {
         &self,
         spec: &ClusterSpec,
     ) -> Result<Option<PullSettings>, Failure> {
-        if !self.pull {
+        if !self.flags.pull {
             return Ok(None);
         }
-        let (env_file, identity) = (self.pull_env.clone(), self.pull_identity.clone());
+        let (env_file, identity) = (self.flags.pull_env.clone(), self.flags.pull_identity.clone());
         match self.shared_repository(spec).filter(|repo| repo.contains("://")) {
             Some(repo) => {
                 let known = stores::portable_credential_variables(&repo).iter();
-                let set = known.filter(|name| env_file.is_none() && read_variable(name).is_some());
+                let set = known.filter(|name| {
+                    env_file.is_none() && self.context.variables.get(name).is_some()
+                });
                 let variables = set.map(|name| (*name).to_owned()).collect();
                 Ok(Some(PullSettings { repo, env_file, variables, identity }))
             }
@@ -410,8 +421,8 @@ impl BackupArgs {
     }
 
     fn locate_backup(&self, spec: &ClusterSpec) -> BackupLocation {
-        let has_settings = self.repository.repo.is_some() || self.repository.config.is_some();
-        BackupLocation::select(self.backup.as_deref(), has_settings, spec)
+        let has_settings = self.context.repos.has_flag() || self.context.config.has_flag();
+        BackupLocation::select(self.flags.backup.as_deref(), has_settings, spec)
     }
 
     fn open_file(&self, file: &Path) -> Result<BackupSource, Failure> {
@@ -431,14 +442,20 @@ impl BackupArgs {
         refuse_unread_wal(file)?;
         let is_wrapped = import::is_wrapped(&absolute).map_err(FetchError::from)?;
         let chosen = ChosenBackup::of_file(&absolute, &found, is_wrapped)?;
-        let rule = if self.skip_hash_check { DigestRule::Skip } else { DigestRule::Required };
+        let rule = if self.flags.skip_hash_check { DigestRule::Skip } else { DigestRule::Required };
         // A dry run does not verify the file, but must not accept one that the run rejects at once.
         let lacks_digest =
             || Snapshot::open(&absolute).is_ok_and(|file| file.stored_digest().is_none());
-        if !is_wrapped && !self.skip_hash_check && lacks_digest() {
+        if !is_wrapped && !self.flags.skip_hash_check && lacks_digest() {
             return Err(SnapshotError::NoDigest { path: absolute }.into());
         }
-        Ok(BackupSource::of_file(chosen, absolute, self.identities.read()?, rule, self.to_reader()))
+        Ok(BackupSource::of_file(
+            chosen,
+            absolute,
+            self.context.keys.read()?,
+            rule,
+            self.to_reader(),
+        ))
     }
 
     fn open_repository(
@@ -447,8 +464,8 @@ impl BackupArgs {
         repo: Option<&str>,
     ) -> Result<BackupSource, Failure> {
         let place = match repo {
-            Some(repo) => place(repo)?,
-            None => self.repository.place()?,
+            Some(repo) => self.context.repository_at(repo)?,
+            None => self.context.repository()?,
         };
         let at = select_point(self.repository_point(), spec).map_err(explain_point)?;
         let cluster = block_on(async {
@@ -463,10 +480,10 @@ impl BackupArgs {
                 opened => opened?,
             };
             let known = repository.clusters().await?;
-            let name = select_cluster(self.backup_cluster.as_ref(), spec, &known)?;
+            let name = select_cluster(self.flags.backup_cluster.as_ref(), spec, &known)?;
             // Nobody chose this repository, so its only cluster may be unrelated.
             let is_named = spec.cluster != hosts::spec::ClusterName::default();
-            if name.is_none() && is_named && default_config::fallback().is_some() {
+            if name.is_none() && is_named && self.context.config.is_fallback() {
                 return Err(Failure::new(
                     Exit::Usage,
                     format!(
@@ -481,29 +498,24 @@ impl BackupArgs {
             }
             Ok(name)
         })?;
+        let selected = self.context.with_cluster(cluster.as_ref());
         // The run's folder does not exist yet, and nothing is unpacked to choose a point.
-        let mut source = OpenedSource::repository(
-            place,
-            cluster.clone(),
-            &self.identities,
-            at,
-            std::env::temp_dir(),
-        )?;
-        (source.lines, source.usage) = match self.rescue.is_requested() {
+        let mut source = OpenedSource::repository(&selected, place, at, std::env::temp_dir())?;
+        (source.lines, source.usage) = match self.flags.rescue.is_requested() {
             true => (LineChoice::Current, PointUse::Consult),
             false => (LineChoice::BeforeOutage, self.usage.unwrap_or(PointUse::Compare)),
         };
         if source.usage == PointUse::Compare {
             source.live.clone_from(&self.live);
-            source.elsewhere = find_elsewhere(self.repository.config.as_deref(), cluster.as_ref());
+            source.elsewhere = find_elsewhere(&selected);
         }
-        let point = block_on(resolve_point(source.with_keyring(self.encryption.load()?)))?;
+        let point = block_on(resolve_point(source.with_keyring(self.flags.encryption.load()?)))?;
         Ok(BackupSource::of_point(point, self.to_reader()))
     }
 
     /// The margin by which the revision is raised.
     fn bump_margin(&self) -> Result<u64, Failure> {
-        let text = self.bump_revision.as_deref().unwrap_or("auto");
+        let text = self.flags.bump_revision.as_deref().unwrap_or("auto");
         text.parse().map(RequestedBump::amount).map_err(|_| {
             let message = format!("--bump-revision: {text:?} is neither a number nor `auto`");
             Failure::new(Exit::Usage, message, "pass a number; 0 keeps the revision unchanged")
@@ -513,17 +525,21 @@ impl BackupArgs {
     /// What the flags ask the planner for.
     pub(super) fn to_plan_request(&self, spec: &ClusterSpec) -> Result<PlanRequest, Failure> {
         // A faulty file must be reported before etcd is stopped.
-        self.encryption.load()?;
-        let config = self.encryption.encryption_config.as_ref();
-        let goal = match self.rescue.from_member.clone() {
+        self.flags.encryption.load()?;
+        let config = self.flags.encryption.encryption_config.as_ref();
+        let goal = match self.flags.rescue.from_member.clone() {
             None if self.wants_most_data(spec) => Goal::MostData,
             None => Goal::Backup,
             Some(member) => Goal::MemberData(
                 member,
                 RescueSource {
-                    db_only: self.rescue.db_only,
-                    at: self.at.as_ref().map_or(Ok(None), |at| to_unnamed_point(&at.point))?,
-                    salvage: self.rescue.salvage,
+                    db_only: self.flags.rescue.db_only,
+                    at: self
+                        .flags
+                        .at
+                        .as_ref()
+                        .map_or(Ok(None), |at| to_unnamed_point(&at.point))?,
+                    salvage: self.flags.rescue.salvage,
                     encryption_config: config.and_then(|path| std::path::absolute(path).ok()),
                     ..RescueSource::default()
                 },
@@ -545,9 +561,9 @@ impl BackupArgs {
         plan: &RecoveryPlan,
         next: &NextCommands,
     ) -> Result<(), Failure> {
-        self.rescue.check_same_source(plan, next)?;
+        self.flags.rescue.check_same_source(plan, next)?;
         self.check_same_request(plan, next)?;
-        if !self.is_named() || self.rescue.is_requested() {
+        if !self.is_named() || self.flags.rescue.is_requested() {
             return Ok(());
         }
         // No point is looked for: its mark may be gone by now, and `latest` has moved.
@@ -556,8 +572,8 @@ impl BackupArgs {
                 now if plan.is_file_replaced(&now) => "the file that has replaced it".to_owned(),
                 now => now.from,
             },
-            BackupLocation::Repo(repo) => place(&repo)?.store.url().to_owned(),
-            BackupLocation::Configured => self.repository.place()?.store.url().to_owned(),
+            BackupLocation::Repo(repo) => self.context.repository_at(&repo)?.store.url().to_owned(),
+            BackupLocation::Configured => self.context.repository()?.store.url().to_owned(),
         };
         if from == plan.backup.from || plan.is_source_chosen() && from == plan.stored_backup().from
         {
@@ -572,16 +588,6 @@ impl BackupArgs {
             ),
         ))
     }
-}
-
-/// The variables that the plan names, with their values, for hosts that fetch the backup by themselves.
-pub(super) fn read_variables(plan: &RecoveryPlan) -> Vec<(String, String)> {
-    let names = plan.pull.iter().flat_map(|pull| &pull.variables);
-    names.filter_map(|name| Some((name.clone(), read_variable(name)?))).collect()
-}
-
-fn read_variable(name: &str) -> Option<String> {
-    std::env::var(name).ok().filter(|value| !value.is_empty())
 }
 
 fn explain_point(error: units::InvalidPoint) -> Failure {

@@ -1,7 +1,7 @@
 //! `recover plan CLUSTER.yaml --discover …`: the cluster's file, found instead of written.
 
 use super::{
-    backup::BackupArgs,
+    backup::BackupSelector,
     platform::{print_if_discovered, refuse_replacement},
 };
 use crate::{
@@ -65,7 +65,7 @@ pub(super) struct DiscoverArgs {
     pub(super) cluster: Option<ClusterName>,
 
     /// Do not connect to the hosts; finds only members and URLs
-    #[arg(long = "no-ssh", alias = "no-visit", help_heading = HEADING, conflicts_with = "discover")]
+    #[arg(long = "no-ssh", help_heading = HEADING, conflicts_with = "discover")]
     no_visit: bool,
 
     /// SSH user [default: from the SSH config]
@@ -88,7 +88,7 @@ impl DiscoverArgs {
         &self,
         context: &CommandContext,
         file: &Path,
-        backup: Option<&BackupArgs>,
+        backup: Option<&BackupSelector>,
         as_shell: bool,
     ) -> Result<(), Failure> {
         if !self.replaces.is_empty() {
@@ -129,7 +129,7 @@ impl DiscoverArgs {
     /// Finds the backup for a platform's procedure.
     pub(super) fn find_platform_backup(
         &self,
-        backup: &BackupArgs,
+        backup: &BackupSelector,
     ) -> Result<Option<BackupSource>, Failure> {
         backup.find_for_export(self.cluster.clone(), self.uses_backup_members())
     }
@@ -212,11 +212,6 @@ impl DiscoverArgs {
         self.is_requested() || !self.replaces.is_empty()
     }
 
-    /// The value of --cluster, as a name in a repository.
-    pub(super) fn repository_cluster(&self) -> Option<repository::ClusterName> {
-        self.cluster.as_ref()?.as_str().parse().ok()
-    }
-
     fn is_requested(&self) -> bool {
         !self.discover.is_empty() || !self.from_endpoint.is_empty() || self.from_backup
     }
@@ -232,7 +227,7 @@ impl DiscoverArgs {
 
     fn visit(
         &self,
-        backup: Option<&BackupArgs>,
+        backup: Option<&BackupSelector>,
         known: Option<KnownMembers>,
         hosts: &[String],
     ) -> Result<DiscoverySources, Failure> {
@@ -246,14 +241,14 @@ impl DiscoverArgs {
         ssh.local = (may_skip_ssh && hosts.iter().any(is_own)).then_some(true);
         stderr_line!("inspecting hosts: {}", hosts.len());
         let hosts = block_on(async { Ok(visit_hosts(&ssh, hosts).await?) })?;
-        let (cluster, backup) = (self.cluster.clone(), backup.and_then(BackupArgs::to_spec));
+        let (cluster, backup) = (self.cluster.clone(), backup.and_then(BackupSelector::to_spec));
         Ok(DiscoverySources { cluster, backup, ssh, hosts, known })
     }
 
     fn read_known_members(
         &self,
         context: &CommandContext,
-        backup: Option<&BackupArgs>,
+        backup: Option<&BackupSelector>,
         from_backup: bool,
     ) -> Result<Option<KnownMembers>, Failure> {
         if from_backup {

@@ -2,7 +2,6 @@
 
 use super::{
     args::{ClusterArgs, PatienceArgs, ProgramArgs},
-    backup::read_variables,
     confirm::confirm_by_name,
     local_member::to_login,
     next_commands::NextCommands,
@@ -80,7 +79,7 @@ impl<S> Frontend for CommandLine<'_, S> {
     }
 
     fn show_plan(&self, plan: &RecoveryPlan, review: &Review) -> Result<(), Failure> {
-        self.cluster.print_before_run(plan, review, self.verbose)
+        self.cluster.print_before_run(self.context, plan, review, self.verbose)
     }
 
     fn confirm(&self, plan: &RecoveryPlan, review: &Review) -> Result<(), Failure> {
@@ -93,7 +92,11 @@ impl<S> Frontend for CommandLine<'_, S> {
     }
 
     fn watch_steps(&self, plan: &RecoveryPlan, fleet: Fleet) -> Fleet {
-        fleet.with_watcher(show_progress(&plan.spec)).with_variables(read_variables(plan))
+        // Hosts that fetch the backup themselves need the store's credentials.
+        let names = plan.pull.iter().flat_map(|pull| &pull.variables);
+        let variables =
+            names.filter_map(|name| Some((name.clone(), self.context.variables.text(name)?)));
+        fleet.with_watcher(show_progress(&plan.spec)).with_variables(variables.collect())
     }
 
     fn report(&self, event: OperationEvent<'_>) {

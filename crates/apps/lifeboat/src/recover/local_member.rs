@@ -2,7 +2,6 @@
 
 use super::discover::DiscoverArgs;
 use crate::{
-    backups::{RepositoryArgs, load_settings, require_cluster_name},
     context::{CommandContext, block_on},
     report::{Exit, Failure},
 };
@@ -21,23 +20,24 @@ const STORE_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) struct LocalMember {
     pub(super) name: String,
     pub(super) found: DiscoveredCluster,
-    repository: RepositoryArgs,
+    /// Selects the repository that a recovery of its cluster uses.
+    context: CommandContext,
 }
 
 impl LocalMember {
     pub(super) fn find(
         context: &CommandContext,
-        repository: &RepositoryArgs,
+
         discover: &DiscoverArgs,
         runs: &RunStore,
     ) -> Result<Self, Failure> {
-        let config = load_settings(repository.config.as_deref())?;
-        let given = discover.cluster.as_deref().map(str::parse).transpose()?;
-        let cluster = match require_cluster_name(given.as_ref(), config.as_ref()) {
-            Err(_) if config.is_none() => "etcd".parse()?,
+        let config = context.config.settings()?;
+
+        let cluster = match context.cluster_name() {
+            Err(_) if config.is_none() && !context.clusters.has_flag() => "etcd".parse()?,
             cluster => cluster?,
         };
-        let configured = config.as_ref().and_then(|config| config.cluster(&cluster));
+        let configured = config.and_then(|config| config.cluster(&cluster));
         // An earlier replacement may have moved the manifests, so that discovery cannot see them.
         let earlier = runs.find_run(discover.cluster.as_deref()).ok();
         let earlier = earlier.and_then(|(plan, journal)| {
@@ -48,9 +48,9 @@ impl LocalMember {
         let (name, mut found) = match earlier {
             Some((RunState::Unfinished | RunState::RollingBack, name, found)) => (name, found),
             Some((RunState::RolledBack, name, found)) if found.spec.hosts.len() == 1 => {
-                discover_member(cluster.as_str(), config.as_ref()).unwrap_or((name, found))
+                discover_member(cluster.as_str(), config).unwrap_or((name, found))
             }
-            _ => discover_member(cluster.as_str(), config.as_ref())?,
+            _ => discover_member(cluster.as_str(), config)?,
         };
         let options = context.connection.connect_options()?;
         if found.spec.hosts.len() == 1 {
@@ -58,19 +58,19 @@ impl LocalMember {
         }
         let repo =
             configured.and_then(ClusterSettings::recovery_repository).map(|it| it.to_string());
-        let repository =
-            RepositoryArgs { repo: repository.repo.clone().or(repo), ..repository.clone() };
-        Ok(Self { name, found, repository })
+        let context = context.with_repo(context.repos.flags().first().cloned().or(repo));
+        Ok(Self { name, found, context })
     }
 
-    pub(super) async fn read_hints(&self, context: &CommandContext) -> Result<PeerHints, Failure> {
+    pub(super) async fn read_hints(&self) -> Result<PeerHints, Failure> {
+        let context = &self.context;
         let mut hints = PeerHints::default();
         if context.connection.names_endpoints() {
             hints.endpoints.extend(context.connection.endpoints()?.iter().map(ToString::to_string));
         }
-        if self.repository.is_given() {
+        if context.has_repository() {
             let listing = async {
-                let repository = self.repository.open().await.ok()?;
+                let repository = context.repository().ok()?.open().await.ok()?;
                 let cluster = self.found.spec.cluster.parse().ok()?;
                 let both =
                     futures::try_join!(repository.backups(&cluster), repository.history(&cluster));

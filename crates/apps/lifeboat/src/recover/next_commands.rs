@@ -11,8 +11,8 @@ use crate::{
 use advice::{Selection, Verb};
 use hosts::{platform::replace_advice, quote, quote_path, spec::ClusterSpec};
 use recover::{
-    DiscoveredCluster, HeldHosts, HostSetup, MemberDataError, RecoveryPlan, ReplaceError,
-    RunElsewhere, RunError, RunState, RunStore, ServingCluster,
+    DiscoveredCluster, HeldHosts, HostSetup, MemberDataError, RecoveryPlan, ReplaceError, RunError,
+    RunState, RunStore, ServingCluster,
 };
 use std::{
     cell::RefCell,
@@ -138,32 +138,9 @@ impl NextCommands {
         Some(match error {
             RunError::Replace(error) => self.suggest_instead_of_replacing(error)?,
             RunError::NoEtcdUser => super::review::LOGIN.to_owned(),
-            RunError::NotSuspended { .. } => {
-                "run the same command to try again, or with --suspend-jobs=false to let them run"
-                    .to_owned()
-            }
-            RunError::RollingBack { run } => format!("finish the rollback: {}", self.rollback(run)),
             RunError::Unfinished { run, replaces } => {
                 let (resume, rollback) = (self.resume(replaces.as_deref()), self.rollback(run));
                 format!("resume it with `{resume}`, or roll it back with `{rollback}`")
-            }
-            RunError::RolledBack { followed: Some(run), .. } => {
-                format!("the earlier run {run} is in place: `{}` commits it", self.commit(run))
-            }
-            RunError::MembershipChanged { run } => {
-                format!("run `{}`, then start again", self.rollback(run))
-            }
-            RunError::SpecChanged(changed) => format!(
-                "nothing was changed; to resume, revert the cluster file; to use the changed \
-                 file, run `{}` and start again",
-                self.rollback(&changed.run)
-            ),
-            RunError::Elsewhere { run, how: RunElsewhere::TakenOver { .. } } if self.has_file() => {
-                format!(
-                    "nothing was changed; finish the run on that machine, or adopt it again on \
-                     this one: {}",
-                    self.adopt(run)
-                )
             }
             _ => return None,
         })

@@ -2,7 +2,7 @@
 
 use super::{
     args::{ClusterArgs, PatienceArgs, ProgramArgs, make_file_optional},
-    backup::BackupArgs,
+    backup::{BackupArgs, BackupSelector},
     discover::DiscoverArgs,
     explain::explain,
     frontend::CommandLine,
@@ -44,7 +44,7 @@ pub(crate) struct PlanArgs {
     as_shell: bool,
 
     /// Also query etcd and read its data; copies lifeboat to the hosts
-    #[arg(long = "query-etcd", alias = "ask")]
+    #[arg(long = "query-etcd")]
     ask: bool,
 
     /// Print the restore procedure of k3s, rke2, k0s, talos, openshift, kops or microk8s
@@ -72,22 +72,18 @@ impl PlanArgs {
         context: &CommandContext,
         next: &NextCommands,
     ) -> Result<(), Failure> {
-        self.backup.take_operand(&mut self.cluster)?;
+        let mut backup = BackupSelector::new(context, self.backup);
+        backup.take_operand(&mut self.cluster)?;
         if self.as_shell && self.cluster.spec.is_none() {
             let help = "name a cluster file, and pass the snapshot to --backup";
             return Err(Failure::new(Exit::Usage, "--as-shell requires a cluster file", help));
         }
         if let Some(platform) = self.platform {
-            return print_selected(context, platform, &self.discover, &self.backup);
+            return print_selected(context, platform, &self.discover, &backup);
         }
-        let target = Target::select(
-            context,
-            &self.cluster,
-            &self.discover,
-            &mut self.backup,
-            self.as_shell,
-        )?;
-        if self.as_shell && self.backup.rescue.is_requested() {
+        let target =
+            Target::select(context, &self.cluster, &self.discover, &mut backup, self.as_shell)?;
+        if self.as_shell && backup.flags.rescue.is_requested() {
             return Err(Failure::new(
                 Exit::Usage,
                 "--as-shell cannot be used with --from-member: reading a member's WAL requires lifeboat",
@@ -96,19 +92,19 @@ impl PlanArgs {
         }
         if self.as_shell {
             // The script restores a snapshot, so no other source is chosen.
-            self.backup.usage = Some(PointUse::Compare);
+            backup.usage = Some(PointUse::Compare);
         }
         let layout = if self.as_shell { Layout::Script } else { Layout::new(self.verbose) };
-        let options = self.backup.to_options(&target.name);
+        let options = backup.to_options(&target.name);
         let queries_etcd = self.ask || must_query(&self.cluster, &options);
-        let sources = Sources { target, discover: &self.discover, backup: self.backup };
+        let sources = Sources { target, discover: &self.discover, backup };
         let mut frontend =
             CommandLine::new(context, &self.cluster, &self.program, &self.patience, next, sources)?;
         frontend.verbose = layout != Layout::Brief;
         let mut recovery = Recovery { frontend, options: &options };
         let located = recovery.frontend.locate_for_dry_run()?;
         let proposed = recovery.plan(located, queries_etcd, None).map_err(explain)?;
-        print_with_next(&self.cluster, &proposed.plan, &proposed.review, layout)?;
+        print_with_next(context, &self.cluster, &proposed.plan, &proposed.review, layout)?;
         Ok(proposed.check_losses()?)
     }
 }
@@ -120,12 +116,13 @@ pub(super) fn must_query(cluster: &ClusterArgs, options: &RecoveryOptions) -> bo
 
 /// Prints a recovery's plan, and the command that runs it.
 pub(super) fn print_with_next(
+    context: &CommandContext,
     cluster: &ClusterArgs,
     plan: &RecoveryPlan,
     review: &Review,
     layout: Layout,
 ) -> Result<(), Failure> {
-    cluster.print_dry_run(plan, review, layout)?;
+    cluster.print_dry_run(context, plan, review, layout)?;
     if review.refusals.is_empty() && layout != Layout::Script && plan.restores_data() {
         let allows_healthy = repeat_flags::<RunArgs>(|flag| flag == "allow-healthy");
         info_line!("next: {}{allows_healthy}", write_run_command(cluster, plan, &[]));

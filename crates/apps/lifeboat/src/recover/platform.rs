@@ -1,6 +1,9 @@
 //! `recover plan` for a Kubernetes distribution that runs etcd itself: its own restore procedure.
 
-use super::{backup::BackupArgs, discover::DiscoverArgs};
+use super::{
+    backup::{BackupArgs, BackupSelector},
+    discover::DiscoverArgs,
+};
 use crate::{
     context::CommandContext,
     output::{self, Format},
@@ -26,7 +29,7 @@ pub(super) fn print_selected(
     context: &CommandContext,
     platform: Platform,
     discover: &DiscoverArgs,
-    backup: &BackupArgs,
+    backup: &BackupSelector,
 ) -> Result<(), Failure> {
     let chosen = discover.find_platform_backup(backup)?;
     let sources = discover.find_platform_hosts(context, platform, chosen.as_ref())?;
@@ -49,7 +52,7 @@ pub(super) fn print_selected(
 pub(super) fn print_if_discovered(
     context: &CommandContext,
     sources: &DiscoverySources,
-    backup: &BackupArgs,
+    backup: &BackupSelector,
     as_shell: bool,
 ) -> Result<(), Failure> {
     let Some((platform, host)) = sources.find_platform() else { return Ok(()) };

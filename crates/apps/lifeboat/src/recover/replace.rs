@@ -11,13 +11,14 @@ use super::{
     result::print_replacement,
     review::Layout,
 };
+use crate::context::flags;
 use crate::{
-    backups::RepositoryArgs, context::CommandContext, doctor::cure_check::print_dry_run,
-    interrupt::Interrupt, report::Failure,
+    context::CommandContext, doctor::cure_check::print_dry_run, interrupt::Interrupt,
+    report::Failure,
 };
 use futures::future::LocalBoxFuture;
 use recover::{DiscoveredCluster, PeerHints, Replacement, ReplacementFrontend, ReplacementOptions};
-use repository::ClusterName;
+
 use std::time::Instant;
 
 /// Replace a failed or corrupt member of a cluster with quorum
@@ -36,6 +37,7 @@ use std::time::Instant;
     "repo" => arg.hide(true),
     _ => arg,
 }))]
+#[command(args(flags::repository()))]
 pub(crate) struct ReplaceArgs {
     #[command(flatten)]
     pub(super) cluster: ClusterArgs,
@@ -53,18 +55,15 @@ pub(crate) struct ReplaceArgs {
     verbose: bool,
 
     /// Skip the confirmation prompt
-    #[arg(long)]
+    #[arg(long, short = 'y')]
     yes: bool,
 
     /// Replace the member even if it is healthy, or has more data than the others
-    #[arg(long = "allow-healthy", alias = "even-though-healthy")]
+    #[arg(long = "allow-healthy")]
     even_though_healthy: bool,
 
     #[command(flatten)]
     discover: DiscoverArgs,
-
-    #[command(flatten)]
-    repository: RepositoryArgs,
 
     #[command(flatten)]
     pub(super) program: ProgramArgs,
@@ -74,14 +73,14 @@ pub(crate) struct ReplaceArgs {
 }
 
 impl ReplaceArgs {
-    /// The repository and the cluster, if the command replaces this host's member.
-    pub(super) fn find_plain_selection(&self) -> Option<(RepositoryArgs, Option<ClusterName>)> {
-        self.member.is_none().then(|| (self.repository.clone(), self.discover.repository_cluster()))
+    /// Whether the command replaces this host's member.
+    pub(super) fn is_plain(&self) -> bool {
+        self.member.is_none()
     }
 
     pub(super) fn run(self, context: &CommandContext, next: &NextCommands) -> Result<(), Failure> {
         let started = Instant::now();
-        let runs = self.cluster.runs.open_store()?;
+        let runs = self.cluster.runs.open_store(context)?;
         let (found, member, local) = match self.member.clone() {
             Some(member) => {
                 self.discover.make_spec_file(context, self.cluster.file(), None, false)?;
@@ -89,7 +88,7 @@ impl ReplaceArgs {
                 (DiscoveredCluster { spec, ..DiscoveredCluster::default() }, member, None)
             }
             None => {
-                let local = LocalMember::find(context, &self.repository, &self.discover, &runs)?;
+                let local = LocalMember::find(context, &self.discover, &runs)?;
                 self.cluster.discovered.get_or_init(|| local.found.clone());
                 (local.found.clone(), local.name.clone(), Some(local))
             }
@@ -111,7 +110,7 @@ impl ReplaceArgs {
         }
         if self.dry_run {
             let (plan, review) = replacement.plan().map_err(explain)?;
-            return self.cluster.print_dry_run(&plan, &review, Layout::new(self.verbose));
+            return self.cluster.print_dry_run(context, &plan, &review, Layout::new(self.verbose));
         }
         print_replacement(&replacement.run().map_err(explain)?, started.elapsed(), next)
     }
@@ -121,7 +120,7 @@ impl ReplacementFrontend for CommandLine<'_, Option<LocalMember>> {
     fn read_hints(&self) -> LocalBoxFuture<'_, Result<Option<PeerHints>, Failure>> {
         Box::pin(async {
             let Some(local) = &self.selection else { return Ok(None) };
-            local.read_hints(self.context).await.map(Some)
+            local.read_hints().await.map(Some)
         })
     }
 }

@@ -8,6 +8,7 @@ use super::{
     target::{repeat_run, suggest_hosts},
 };
 use crate::{
+    context::CommandContext,
     output,
     report::{Exit, Failure},
     selection::repeat_flags,
@@ -43,6 +44,7 @@ impl ClusterArgs {
     /// Prints the result of a dry run. A cluster that serves does not fail it.
     pub(super) fn print_dry_run(
         &self,
+        context: &CommandContext,
         plan: &RecoveryPlan,
         review: &Review,
         layout: Layout,
@@ -50,7 +52,7 @@ impl ClusterArgs {
         clear_live_table();
         let mut refusals = review.refusals.iter().peekable();
         if let Some(in_use) = refusals.next_if(|it| matches!(it, Refusal::InUse(_))) {
-            let help = self.explain_refusal(plan, in_use).help.unwrap_or_default();
+            let help = self.explain_refusal(context, plan, in_use).help.unwrap_or_default();
             stderr_line!(
                 "note: {in_use}; `lifeboat recover run` refuses to replace it\nhelp: {help}"
             );
@@ -62,18 +64,19 @@ impl ClusterArgs {
             Layout::Script => render_shell_script(plan, Timestamp::now()),
         })?;
         print_remarks(review);
-        refusal.map_or(Ok(()), |refusal| Err(self.explain_refusal(plan, refusal)))
+        refusal.map_or(Ok(()), |refusal| Err(self.explain_refusal(context, plan, refusal)))
     }
 
     /// Prints the plan that the user is about to confirm, or fails with its first refusal.
     pub(super) fn print_before_run(
         &self,
+        context: &CommandContext,
         plan: &RecoveryPlan,
         review: &Review,
         verbose: bool,
     ) -> Result<(), Failure> {
         match review.refusals.first() {
-            Some(refusal) => return Err(self.explain_refusal(plan, refusal)),
+            Some(refusal) => return Err(self.explain_refusal(context, plan, refusal)),
             None if verbose => stderr_text!("{}", render_summary(plan, Timestamp::now())),
             None => stderr_text!("{}", self.render_brief(plan, None)),
         }
@@ -108,7 +111,12 @@ impl ClusterArgs {
         )
     }
 
-    fn explain_refusal(&self, plan: &RecoveryPlan, refusal: &Refusal) -> Failure {
+    fn explain_refusal(
+        &self,
+        context: &CommandContext,
+        plan: &RecoveryPlan,
+        refusal: &Refusal,
+    ) -> Failure {
         let (next, mut message) = (NextCommands::for_cluster(self), refusal.to_string());
         let help = match refusal {
             Refusal::Loss(refused) => return refused.clone().into(),
@@ -164,7 +172,7 @@ impl ClusterArgs {
                 format!("{}\nhelp: to discard them, pass {instead}", suggest_later_data(place))
             }
             Refusal::Hosts { held, problems } => {
-                let runs = self.runs.open_store().ok();
+                let runs = self.runs.open_store(context).ok();
                 let state = |run| runs.as_ref()?.open_run(run).ok()?.1.run_state().ok();
                 let held = held.iter().map(|it| next.describe_held_hosts(it, state(&it.claim.run)));
                 message.push(':');

@@ -34,7 +34,7 @@ pub(crate) struct RollbackArgs {
     pub(super) selector: RunSelector,
 
     /// Skip the confirmation prompt
-    #[arg(long)]
+    #[arg(long, short = 'y')]
     yes: bool,
 
     #[command(flatten)]
@@ -54,7 +54,7 @@ pub(crate) struct CommitArgs {
     pub(super) selector: RunSelector,
 
     /// Accepted for scripts that pass it to every `recover` command; a commit has no prompt
-    #[arg(long, hide = true)]
+    #[arg(long, short = 'y', hide = true)]
     yes: bool,
 
     #[command(flatten)]
@@ -63,7 +63,7 @@ pub(crate) struct CommitArgs {
 
 impl RollbackArgs {
     pub(super) fn run(self, context: &CommandContext, next: &NextCommands) -> Result<(), Failure> {
-        let (runs, plan, journal) = self.selector.find_run()?;
+        let (runs, plan, journal) = self.selector.find_run(context)?;
         let lock = runs.lock_cluster(&plan.spec.cluster)?;
         lock.name_run(&plan.run);
         next.set_run(&runs, &plan.run);
@@ -86,7 +86,7 @@ impl RollbackArgs {
                 if state != RunState::RollingBack {
                     confirm_by_name(&plan, "roll back", self.yes, &interrupt)?;
                 }
-                note_rollback(&plan, &journal);
+                note_rollback(context, &plan, &journal);
                 let fleet = &fleet.with_watcher(show_progress(&plan.spec));
                 roll_back(&RecoveryRun { plan: &plan, journal: &journal, fleet }, &interrupt)?;
             }
@@ -168,8 +168,8 @@ fn describe_rollback_start(plan: &RecoveryPlan, state: RunState) -> String {
 }
 
 impl CommitArgs {
-    pub(super) fn run(self, next: &NextCommands) -> Result<(), Failure> {
-        let (runs, plan, journal) = self.selector.find_run()?;
+    pub(super) fn run(self, context: &CommandContext, next: &NextCommands) -> Result<(), Failure> {
+        let (runs, plan, journal) = self.selector.find_run(context)?;
         let lock = runs.lock_cluster(&plan.spec.cluster)?;
         lock.name_run(&plan.run);
         let fleet = self.patience.connect(&plan.spec)?;

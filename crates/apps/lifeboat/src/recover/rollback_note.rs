@@ -1,9 +1,7 @@
 //! Tells the repositories that a recovery is rolled back, so that the old data does not count as a loss.
 
 use crate::{
-    backups::{load_settings, open_configured, place},
-    context::block_on,
-    default_config,
+    context::{CommandContext, block_on},
     report::Failure,
 };
 use recover::{BuiltData, Journal, RecoveryPlan};
@@ -14,7 +12,7 @@ use stores::Store;
 /// A rollback does not wait longer for a store.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-pub(super) fn note_rollback(plan: &RecoveryPlan, journal: &Journal) {
+pub(super) fn note_rollback(context: &CommandContext, plan: &RecoveryPlan, journal: &Journal) {
     let Some(built) = BuiltData::load_reusable(journal, false).filter(|_| plan.restores_data())
     else {
         return;
@@ -39,7 +37,7 @@ pub(super) fn note_rollback(plan: &RecoveryPlan, journal: &Journal) {
         Ok(repository.note_rollback(&cluster, &member).await?)
     };
     let note_all = async {
-        let notes = list_stores(plan, &cluster).into_iter();
+        let notes = list_stores(context, plan, &cluster).into_iter();
         let notes = notes.map(|store| tokio::time::timeout(PATIENCE, note(store)));
         let results = futures::future::join_all(notes).await;
         Ok(results.iter().all(|result| matches!(result, Ok(Ok(())))))
@@ -59,21 +57,26 @@ pub(super) fn note_rollback(plan: &RecoveryPlan, journal: &Journal) {
 }
 
 /// The repositories in the config file and the cluster file, and the one that the run has restored from.
-fn list_stores(plan: &RecoveryPlan, cluster: &ClusterName) -> Vec<Result<Store, Failure>> {
+fn list_stores(
+    context: &CommandContext,
+    plan: &RecoveryPlan,
+    cluster: &ClusterName,
+) -> Vec<Result<Store, Failure>> {
     let named = plan.request.as_ref().and_then(|request| request.config.as_deref());
-    let config = load_settings(named).ok().flatten().or_else(default_config::load);
+    let file = named.map_or_else(|| context.config.clone(), |file| context.config.with_file(file));
+    let config = file.usable_settings().or_else(|| file.host_settings());
     let mut stores = Vec::new();
     if let Some(config) = &config {
         let names = config.cluster(cluster).into_iter().flat_map(|settings| &settings.repositories);
         let sections = names.filter_map(|name| config.repository(name));
-        stores.extend(sections.map(|section| Ok(open_configured(section)?.store)));
+        stores.extend(sections.map(|section| Ok(context.configured_repository(section)?.store)));
     }
     let backup = plan.other_backup.as_ref().unwrap_or(&plan.backup);
     let origin = RecoveryPlan { backup: backup.clone(), ..plan.clone() };
     let restored_from = backup.name.is_some().then(|| origin.repository_url());
     let in_cluster_file = plan.spec.backup.as_ref().and_then(|backup| backup.repo.as_deref());
     for url in [restored_from, in_cluster_file].into_iter().flatten() {
-        let store = place(url).map(|found| found.store);
+        let store = context.repository_at(url).map(|found| found.store);
         let url = store.as_ref().map_or(url, |store| store.url());
         if !stores.iter().flatten().any(|listed: &Store| listed.url() == url) {
             stores.push(store);

@@ -2,7 +2,7 @@
 
 use super::{
     args::{ClusterArgs, PatienceArgs, ProgramArgs, make_file_optional},
-    backup::BackupArgs,
+    backup::{BackupArgs, BackupSelector},
     cure_check::judge_plan,
     discover::DiscoverArgs,
     explain::explain,
@@ -17,7 +17,6 @@ use super::{
     target::Target,
 };
 use crate::{
-    backups::RepositoryArgs,
     context::CommandContext,
     doctor::cure_check::print_dry_run,
     interrupt::Interrupt,
@@ -28,7 +27,7 @@ use doctor::Outcome;
 use recover::{
     DiscoveryError, Recovery, RecoveryFrontend, RecoveryOptions, Review, RunState, RunStore, Start,
 };
-use repository::ClusterName;
+
 use std::time::Instant;
 
 /// Restore a cluster on its hosts, or resume an interrupted recovery
@@ -62,11 +61,11 @@ pub(crate) struct RunArgs {
     verbose: bool,
 
     /// Skip the confirmation prompt
-    #[arg(long)]
+    #[arg(long, short = 'y')]
     yes: bool,
 
     /// Proceed even if the cluster is healthy; discards all writes since the backup
-    #[arg(long = "allow-healthy", alias = "even-though-healthy", conflicts_with = "from_member")]
+    #[arg(long = "allow-healthy", conflicts_with = "from_member")]
     even_though_healthy: bool,
 
     /// Suspend the CronJobs and Jobs that would repeat [default: ask, or else true]
@@ -90,14 +89,14 @@ pub(crate) struct RunArgs {
 }
 
 impl RunArgs {
-    /// The repository and the cluster, if the command names neither hosts nor the data to restore.
-    pub(super) fn find_plain_selection(&self) -> Option<(RepositoryArgs, Option<ClusterName>)> {
-        let is_plain = self.cluster.spec.is_none()
+    /// Whether the command names neither hosts nor the data to restore.
+    pub(super) fn is_plain(&self, context: &CommandContext) -> bool {
+        let backup = BackupSelector::new(context, self.backup.clone());
+        self.cluster.spec.is_none()
             && !self.discover.names_hosts()
-            && !self.backup.is_named()
-            && !self.backup.has_point()
-            && !self.even_though_healthy;
-        is_plain.then(|| (self.backup.repository.clone(), self.discover.repository_cluster()))
+            && !backup.is_named()
+            && !backup.has_point()
+            && !self.even_though_healthy
     }
 
     pub(super) fn run(
@@ -106,9 +105,10 @@ impl RunArgs {
         next: &NextCommands,
     ) -> Result<(), Failure> {
         let started = Instant::now();
-        self.backup.take_operand(&mut self.cluster)?;
+        let mut backup = BackupSelector::new(context, self.backup);
+        backup.take_operand(&mut self.cluster)?;
         if let Some(platform) = self.sheet.platform {
-            print_selected(context, platform, &self.discover, &self.backup)?;
+            print_selected(context, platform, &self.discover, &backup)?;
             return if self.dry_run {
                 Ok(())
             } else {
@@ -116,25 +116,24 @@ impl RunArgs {
             };
         }
         self.sheet.take_operand(&mut self.cluster, &mut self.discover)?;
-        if self.sheet.files_only && self.backup.rescue.is_requested() {
+        if self.sheet.files_only && backup.flags.rescue.is_requested() {
             let message = "`files` cannot be used with --from-member";
             return Err(Failure::new(Exit::Usage, message, "omit one of them"));
         }
         if let Some(name) = self.discover.cluster.as_deref().filter(|_| self.sheet.sheet) {
-            self.backup.name_cluster(Some(name))?;
+            backup.name_cluster(Some(name))?;
         }
-        let health_timeout = self.sheet.read_timeout()?;
-        let target =
-            Target::select(context, &self.cluster, &self.discover, &mut self.backup, false)?;
+        let health_timeout = self.sheet.read_timeout(context)?;
+        let target = Target::select(context, &self.cluster, &self.discover, &mut backup, false)?;
         let options = RecoveryOptions {
             files_only: self.sheet.files_only,
             allows_healthy: self.even_though_healthy,
             is_confirmed: self.yes,
             suspends_jobs: self.suspend_jobs,
             health_timeout,
-            ..self.backup.to_options(&target.name)
+            ..backup.to_options(&target.name)
         };
-        let sources = Sources { target, discover: &self.discover, backup: self.backup };
+        let sources = Sources { target, discover: &self.discover, backup };
         let mut frontend =
             CommandLine::new(context, &self.cluster, &self.program, &self.patience, next, sources)?;
         frontend.verbose = self.verbose;
@@ -151,10 +150,10 @@ impl RunArgs {
         if options.files_only {
             backup.usage = Some(PointUse::Consult);
         } else if !options.has_member {
-            let config = backup.repository.config.as_deref();
-            backup.live = query_live_state(context, config, options.cluster.parse().ok().as_ref())?;
+            let cluster = options.cluster.parse().ok();
+            backup.live = query_live_state(&context.with_cluster(cluster.as_ref()));
         }
-        let runs = self.cluster.runs.open_store()?;
+        let runs = self.cluster.runs.open_store(context)?;
         if let Some((plan, RunState::Unfinished)) = runs.newest_run(&options.cluster)? {
             backup.repeat_choice(&plan);
         }
@@ -171,14 +170,14 @@ type RunCommand<'a> = Recovery<'a, CommandLine<'a, Sources<'a>>>;
 
 /// Prints the plan of the unfinished run, or else a new one.
 fn print_plan(mut recovery: RunCommand<'_>, runs: &RunStore) -> Result<(), Failure> {
-    let cluster = recovery.frontend.cluster;
+    let CommandLine { context, cluster, .. } = recovery.frontend;
     let layout = Layout::new(recovery.frontend.verbose);
     let outdated = match recovery.find_start(runs).map_err(explain)? {
         Start::New { outdated } => outdated,
         Start::Resume(plan) => {
-            recovery.frontend.selection.backup.rescue.resolve_member(&plan.spec)?;
+            recovery.frontend.selection.backup.flags.rescue.resolve_member(&plan.spec)?;
             recovery.frontend.check_same_source(&plan)?;
-            return cluster.print_dry_run(&plan, &Review::default(), layout);
+            return cluster.print_dry_run(context, &plan, &Review::default(), layout);
         }
     };
     let located = recovery.frontend.locate_for_dry_run()?;
@@ -186,7 +185,7 @@ fn print_plan(mut recovery: RunCommand<'_>, runs: &RunStore) -> Result<(), Failu
     let queries_etcd =
         recovery.options.suspends_jobs == Some(true) || must_query(cluster, recovery.options);
     let proposed = recovery.plan(located, queries_etcd, outdated.as_deref()).map_err(explain)?;
-    print_with_next(cluster, &proposed.plan, &proposed.review, layout)?;
+    print_with_next(context, cluster, &proposed.plan, &proposed.review, layout)?;
     proposed.check_losses()?;
     recovery.rehearse(proposed).map_err(explain)
 }

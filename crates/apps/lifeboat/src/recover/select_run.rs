@@ -1,6 +1,7 @@
 //! Selects the run of a command that names no cluster's file.
 
 use super::args::RunsArgs;
+use crate::context::CommandContext;
 use crate::report::Failure;
 use recover::{Journal, RecoveryPlan, RunStore};
 
@@ -17,8 +18,11 @@ pub(super) struct RunSelector {
 
 impl RunSelector {
     /// Finds the run, and prepares its plan for this process.
-    pub(super) fn find_run(&self) -> Result<(RunStore, RecoveryPlan, Journal), Failure> {
-        let runs = self.runs.open_store()?;
+    pub(super) fn find_run(
+        &self,
+        context: &CommandContext,
+    ) -> Result<(RunStore, RecoveryPlan, Journal), Failure> {
+        let runs = self.runs.open_store(context)?;
         let (mut plan, journal) = runs.find_run(self.run.as_deref())?;
         plan.by = Some(runs.current_holder()?);
         Ok((runs, plan, journal))

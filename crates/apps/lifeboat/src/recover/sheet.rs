@@ -2,7 +2,7 @@
 
 use super::{args::ClusterArgs, discover::DiscoverArgs, platform::parse_platform};
 use crate::{
-    backups::setting,
+    context::CommandContext,
     report::{Exit, Failure},
 };
 use hosts::platform::Platform;
@@ -53,8 +53,11 @@ impl SheetArgs {
     }
 
     /// How long etcd may take to become healthy.
-    pub(super) fn read_timeout(&self) -> Result<Option<Duration>, Failure> {
-        let text = setting(None, "WAIT_SECONDS").filter(|_| self.sheet);
+    pub(super) fn read_timeout(
+        &self,
+        context: &CommandContext,
+    ) -> Result<Option<Duration>, Failure> {
+        let text = context.variables.text("WAIT_SECONDS").filter(|_| self.sheet);
         let seconds = text.map(|text| text.parse().map(Duration::from_secs)).transpose();
         seconds.map_err(|_| {
             Failure::new(

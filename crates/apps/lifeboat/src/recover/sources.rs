@@ -1,7 +1,7 @@
 //! Gives a recovery the hosts and the backups that the flags select.
 
 use super::{
-    backup::BackupArgs,
+    backup::BackupSelector,
     confirm::ask_yes_or_no,
     discover::DiscoverArgs,
     frontend::{CommandLine, Confirmation},
@@ -32,7 +32,7 @@ use std::{
 pub(super) struct Sources<'a> {
     pub(super) target: Target,
     pub(super) discover: &'a DiscoverArgs,
-    pub(super) backup: BackupArgs,
+    pub(super) backup: BackupSelector,
 }
 
 impl CommandLine<'_, Sources<'_>> {
@@ -61,7 +61,7 @@ impl RecoveryFrontend for CommandLine<'_, Sources<'_>> {
     fn resume_cluster(&mut self, plan: &RecoveryPlan) -> Result<ClusterSpec, Failure> {
         let Sources { target, discover, backup } = &mut self.selection;
         let spec = target.resume(plan, self.cluster, discover)?;
-        backup.rescue.resolve_member(&spec)?;
+        backup.flags.rescue.resolve_member(&spec)?;
         Ok(spec)
     }
 
@@ -119,7 +119,7 @@ impl RecoveryFrontend for CommandLine<'_, Sources<'_>> {
     }
 
     fn read_secrets(&self, plan: &RecoveryPlan) -> Result<HostSecrets, Failure> {
-        self.selection.backup.read_secrets(self.context, plan)
+        self.selection.backup.read_secrets(plan)
     }
 
     fn describe_undone(
@@ -135,8 +135,8 @@ impl RecoveryFrontend for CommandLine<'_, Sources<'_>> {
             (_, None) => return Ok(Vec::new()),
         };
         let is_reviewed = self.confirmation != Confirmation::Given;
-        let repository = &self.selection.backup.repository;
-        let lookup = UndoneLookup::new(self.context, repository, cluster, is_reviewed);
+
+        let lookup = UndoneLookup::new(&self.context.with_cluster(cluster), is_reviewed);
         let summary = lookup.run(search, Some(&self.interrupt))?;
         plan.kubernetes.later =
             summary.undone.clone().map(|Undone { up_to, changes }| LaterObjects {

@@ -22,7 +22,7 @@ pub(crate) struct StatusArgs {
 
 impl StatusArgs {
     pub(super) fn run(self, context: &CommandContext) -> Result<(), Failure> {
-        let (runs, plan, journal) = self.selector.find_run()?;
+        let (runs, plan, journal) = self.selector.find_run(context)?;
         let report = block_on(async {
             let fleet = Fleet::new(&plan.spec, show_progress(&plan.spec))?;
             let fleet = &fleet.with_patience(Some(Duration::ZERO));

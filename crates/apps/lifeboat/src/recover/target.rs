@@ -2,7 +2,7 @@
 
 use super::{
     args::{ClusterArgs, ProgramArgs, RunsArgs},
-    backup::{BackupArgs, ask_for_backup},
+    backup::{BackupArgs, BackupSelector, ask_for_backup},
     confirm::unless_interrupted,
     discover::DiscoverArgs,
     platform::print_selected,
@@ -35,7 +35,7 @@ impl Target {
         context: &CommandContext,
         cluster: &ClusterArgs,
         discover: &DiscoverArgs,
-        backup: &mut BackupArgs,
+        backup: &mut BackupSelector,
         as_shell: bool,
     ) -> Result<Self, Failure> {
         if let Some(file) = &cluster.spec {
@@ -58,12 +58,12 @@ impl Target {
         &self,
         context: &CommandContext,
         discover: &DiscoverArgs,
-        backup: &mut BackupArgs,
+        backup: &mut BackupSelector,
         folder: &Path,
         interrupt: &Interrupt,
     ) -> Result<Located, Failure> {
         if let Some(spec) = self.file.clone() {
-            backup.rescue.resolve_member(&spec)?;
+            backup.flags.rescue.resolve_member(&spec)?;
             let source = backup.find_backup_if_needed(&spec)?;
             let request = backup.to_plan_request(&spec)?;
             let found = DiscoveredCluster { spec, ..DiscoveredCluster::default() };
@@ -74,18 +74,17 @@ impl Target {
         if let Some(source) = &mut source {
             match unless_interrupted(interrupt, source.unpack(folder)) {
                 Err(failure)
-                    if backup.rescue.is_requested() && failure.exit != Exit::Interrupted =>
+                    if backup.flags.rescue.is_requested() && failure.exit != Exit::Interrupted =>
                 {
-                    stderr_line!("note: cannot read the member list: {}", failure.error);
+                    stderr_line!("note: cannot read the member list: {failure}");
                 }
                 unpacked => unpacked?,
             }
         }
         // A broken config file must not stop a recovery that does not need it.
-        let config =
-            crate::backups::load_settings(backup.repository.config.as_deref()).ok().flatten();
+        let config = context.config.usable_settings();
         let mut request = DiscoveryRequest {
-            config: config.as_ref(),
+            config,
             cluster: self.name.clone(),
             // A URL that was rejected may contain credentials.
             backup: backup.to_spec().filter(|_| source.is_some()),
@@ -94,7 +93,7 @@ impl Target {
             hosts: discover.list_named_hosts(context)?,
             replaces: discover.list_replacements()?,
             ssh: SshSettings { local: Some(true), ..discover.ssh_settings() },
-            from_member: backup.rescue.is_requested() || source.is_none(),
+            from_member: backup.flags.rescue.is_requested() || source.is_none(),
             has_password: context.connection.connect_options()?.credentials.is_some(),
         };
         let found = block_on_unless(Some(interrupt), async { Ok(request.discover().await) })?;
@@ -119,7 +118,7 @@ impl Target {
             with_own_files =
                 block_on_unless(Some(interrupt), async { Ok(request.discover().await) })?.ok();
         }
-        backup.rescue.resolve_member(&found.spec)?;
+        backup.flags.rescue.resolve_member(&found.spec)?;
         let request = backup.to_plan_request(&found.spec)?;
         Ok(Located { found, with_own_files, source, request })
     }

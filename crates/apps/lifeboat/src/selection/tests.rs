@@ -5,7 +5,8 @@ use advice::{Verb, advise};
 fn select(line: &str) -> Selection {
     let mut commands = Cli::build_commands();
     let matches = commands.try_get_matches_from_mut(line.split(' '));
-    read(&commands, &matches.unwrap_or_else(|error| panic!("{line}: {error}"))).1
+    let matches = matches.unwrap_or_else(|error| panic!("{line}: {error}"));
+    read(&CommandLine::of(&commands, &matches), &Variables::default()).1
 }
 
 #[test]

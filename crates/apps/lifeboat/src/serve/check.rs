@@ -1,12 +1,12 @@
 //! `config check`: validates the file, then tests what the daemon will do with it.
 
-use super::find_config_file;
+use super::{config_flag, find_config_file};
 use crate::{
     context::{CommandContext, block_on},
     output::{self, Format},
     report::{Exit, Failure},
 };
-use settings::{DEFAULT_FILE, ProbeScope, Problem, Settings, SettingsError};
+use settings::{DEFAULT_FILE, ProbeScope, Problem, SettingsError};
 use setup::{ConfigCheck, UNIT, probe_inside_service};
 use std::path::{Path, PathBuf};
 
@@ -25,15 +25,8 @@ use std::path::{Path, PathBuf};
 ///   lifeboat config check /etc/lifeboat/lifeboat.yaml
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
+#[command(args(file_arguments()))]
 pub(crate) struct ConfigCheckArgs {
-    /// Config file (YAML) [default: /etc/lifeboat/lifeboat.yaml]
-    #[arg(id = "config_file", value_name = "FILE", conflicts_with = "config")]
-    file: Option<PathBuf>,
-
-    /// Same as FILE [env: LIFEBOAT_CONFIG]
-    #[arg(long, value_name = "FILE")]
-    config: Option<PathBuf>,
-
     /// Do not connect to etcd or to remote stores
     #[arg(long)]
     offline: bool,
@@ -43,18 +36,27 @@ pub(crate) struct ConfigCheckArgs {
     in_service: bool,
 }
 
+fn file_arguments() -> [clap::Arg; 2] {
+    let operand = clap::Arg::new("config_file")
+        .value_name("FILE")
+        .value_parser(clap::value_parser!(PathBuf))
+        .conflicts_with("config")
+        .help("Config file (YAML) [default: /etc/lifeboat/lifeboat.yaml]");
+    [operand, config_flag().help("Same as FILE [env: LIFEBOAT_CONFIG]")]
+}
+
 impl ConfigCheckArgs {
     pub(super) fn run(self, context: &CommandContext) -> Result<(), Failure> {
-        let file = find_config_file(self.file.clone().or(self.config.clone()))?;
+        let file = find_config_file(context)?;
         let scope = if self.offline { ProbeScope::Offline } else { ProbeScope::Online };
         if self.in_service {
-            let found = block_on(async { Ok(probe_inside_service(&file, scope).await?) })?;
+            let found = block_on(async { Ok(probe_inside_service(file, scope).await?) })?;
             return output::print_result(&output::to_json_line(&found));
         }
         let warn = |why| warning!("cannot run the tests as {UNIT}: {why}");
         let mut report = block_on(async {
-            match ConfigCheck::run(&file, scope, warn).await {
-                Err(SettingsError::Problems(problems)) => Err(report_problems(&file, &problems)),
+            match ConfigCheck::run(file, scope, warn).await {
+                Err(SettingsError::Problems(problems)) => Err(report_problems(file, &problems)),
                 report => Ok(report?),
             }
         })?;
@@ -63,7 +65,7 @@ impl ConfigCheckArgs {
             .canonicalize()
             .is_ok_and(|it| file.canonicalize().ok() == Some(it));
         if is_own && rustix::process::geteuid().is_root() {
-            let recovery = crate::recover::RecoveryCheck::run(&Settings::load(&file)?)?;
+            let recovery = crate::recover::RecoveryCheck::run(context.config.default_settings()?)?;
             report.summary.notes.extend(recovery.warnings());
             recovery.store_containers();
             recovery.store();
@@ -79,7 +81,7 @@ impl ConfigCheckArgs {
         }
         output::print_result(&match context.format {
             Format::Json => output::to_json_line(&report),
-            _ => render_verdict(&report, &file),
+            _ => render_verdict(&report, file),
         })?;
         report.failure.map_or(Ok(()), |kind| {
             let help = "correct the problems in the warnings above, then run this check again";

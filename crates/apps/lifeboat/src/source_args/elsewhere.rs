@@ -1,29 +1,29 @@
 //! Finds the other places that may have later data than a source.
 
-use crate::backups::{RepositoryArgs, load_settings, require_cluster_name, setting};
+use crate::context::CommandContext;
 use repository::ClusterName;
 use settings::{RepositoryAccess, Settings};
 use source::Elsewhere;
-use std::path::Path;
+
 use stores::{Store, WhileWaiting};
 
 /// The spools on this machine, and the cluster's repositories in the config file.
-pub(crate) fn find_elsewhere(config: Option<&Path>, cluster: Option<&ClusterName>) -> Elsewhere {
+pub(crate) fn find_elsewhere(context: &CommandContext) -> Elsewhere {
     // A command that needs the file reports its errors when it opens the repository.
-    let config = load_settings(config).ok().flatten();
-    let cluster = require_cluster_name(cluster, config.as_ref()).ok();
+    let config = context.config.usable_settings();
+    let cluster = context.cluster_name().ok();
     let mut spool_dirs = vec![settings::spool_folder(None), std::env::temp_dir()];
-    spool_dirs.extend(config.as_ref().and_then(|config| config.spool.clone()));
+    spool_dirs.extend(config.and_then(|config| config.spool.clone()));
     spool_dirs.dedup();
-    let configured = config.as_ref().zip(cluster.as_ref());
+    let configured = config.zip(cluster.as_ref());
     let repositories = configured.map(|(config, name)| open_repositories(config, name));
     Elsewhere { spool_dirs, repositories: repositories.unwrap_or_default(), cluster }
 }
 
 /// Adds the repository that the command line names, for a source that is not a repository.
-pub(super) fn add_named_repository(elsewhere: &mut Elsewhere, repository: &RepositoryArgs) {
-    if setting(repository.repo.as_deref(), "LIFEBOAT_REPO").is_some()
-        && let Ok(place) = repository.place()
+pub(super) fn add_named_repository(context: &CommandContext, elsewhere: &mut Elsewhere) {
+    if context.repos.first().is_some()
+        && let Ok(place) = context.repository()
         && elsewhere.repositories.iter().all(|(_, known)| known.url() != place.store.url())
     {
         elsewhere.repositories.push((place.name, place.store));

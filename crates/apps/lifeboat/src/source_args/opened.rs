@@ -2,7 +2,8 @@
 
 use super::report::{PointUse, print_notices, print_notices_for};
 use crate::{
-    backups::{ChosenRepository, IdentityArgs, Show, one_cluster},
+    backups::Show,
+    context::{ChosenRepository, CommandContext, Keys},
     report::Failure,
 };
 use backup::{Watcher, fetch::From as FetchFrom};
@@ -11,7 +12,7 @@ use data_dir::StoppedMember;
 use history::RestorePoint;
 use inspect::Inspector;
 use kube_encryption::Keyring;
-use repository::ClusterName;
+
 use snapshot::DigestRule;
 use source::{Elsewhere, LineChoice, LiveState, PointCache, ReadOptions, ResolvedPoint, Source};
 use std::{
@@ -38,32 +39,31 @@ pub(crate) struct OpenedSource {
 }
 
 enum Location {
-    Repository(Box<ChosenRepository>, Option<ClusterName>, IdentityArgs),
+    Repository(Box<ChosenRepository>, Box<CommandContext>),
     External(FetchFrom, DigestRule),
     DataDir(Box<StoppedMember>),
 }
 
 impl OpenedSource {
     pub(crate) fn repository(
+        context: &CommandContext,
         place: ChosenRepository,
-        cluster: Option<ClusterName>,
-        identity_args: &IdentityArgs,
         at: RestorePoint,
         spool_dir: PathBuf,
     ) -> Result<Self, Failure> {
-        let identities = identity_args.read()?;
-        let location = Location::Repository(Box::new(place), cluster, identity_args.clone());
+        let identities = context.keys.read()?;
+        let location = Location::Repository(Box::new(place), Box::new(context.clone()));
         Ok(Self::new(location, identities, at, spool_dir))
     }
 
     pub(crate) fn external(
         from: FetchFrom,
         rule: DigestRule,
-        identity_args: &IdentityArgs,
+        keys: &Keys,
         at: RestorePoint,
         spool_dir: PathBuf,
     ) -> Result<Self, Failure> {
-        let (location, identities) = (Location::External(from, rule), identity_args.read()?);
+        let (location, identities) = (Location::External(from, rule), keys.read()?);
         Ok(Self::new(location, identities, at, spool_dir))
     }
 
@@ -117,7 +117,7 @@ impl OpenedSource {
         let (source, configured) = location.open(watch).await?;
         let mut identity_failure = None;
         let load_identities = || match configured.filter(|_| identities.is_empty()) {
-            Some((place, args)) => place.configured_identities(&args).unwrap_or_else(|failure| {
+            Some(place) => place.configured_identities().unwrap_or_else(|failure| {
                 identity_failure = Some(failure);
                 Identities::none()
             }),
@@ -139,12 +139,10 @@ impl OpenedSource {
         let (source, configured) = location.open(Watcher::none).await?;
         let identities =
             LazyLock::new(move || match configured.filter(|_| identities.is_empty()) {
-                Some((place, args)) => {
-                    place.configured_identities(&args).unwrap_or_else(|failure| {
-                        failure.warn();
-                        Identities::none()
-                    })
-                }
+                Some(place) => place.configured_identities().unwrap_or_else(|failure| {
+                    failure.warn();
+                    Identities::none()
+                }),
                 None => identities,
             });
         Ok(Inspector {
@@ -171,12 +169,12 @@ impl Location {
     async fn open(
         self,
         watch: impl FnOnce() -> Watcher,
-    ) -> Result<(Source, Option<(Box<ChosenRepository>, IdentityArgs)>), Failure> {
+    ) -> Result<(Source, Option<Box<ChosenRepository>>), Failure> {
         Ok(match self {
-            Self::Repository(place, cluster, identity_args) => {
-                let repository = place.open(&identity_args).await?;
-                let cluster = one_cluster(&repository, cluster.as_ref()).await?;
-                (Source::Repository(repository, cluster), Some((place, identity_args)))
+            Self::Repository(place, context) => {
+                let repository = place.open().await?;
+                let cluster = context.select_cluster(&repository).await?;
+                (Source::Repository(repository, cluster), Some(place))
             }
             Self::External(location, rule) => {
                 (Source::External { location, rule, watcher: watch() }, None)

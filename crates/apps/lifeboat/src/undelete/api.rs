@@ -39,8 +39,8 @@ const FAILURE_HINTS: [(&str, &str); 4] = [
 ];
 
 /// Returns and reports this control plane's kubeconfig, if kubectl would find no configuration.
-pub(super) fn find_admin_kubeconfig() -> Option<PathBuf> {
-    let is_set = |name| env::var_os(name).is_some_and(|it| !it.is_empty());
+pub(super) fn find_admin_kubeconfig(context: &CommandContext) -> Option<PathBuf> {
+    let is_set = |name| context.variables.get(name).is_some();
     let has_own = ["KUBECONFIG", "KUBERNETES_SERVICE_HOST"].into_iter().any(is_set)
         || env::home_dir().is_some_and(|it| it.join(".kube/config").exists());
     let file = hosts::platform::default_admin_kubeconfigs().find(|it| !has_own && it.exists())?;
@@ -58,7 +58,7 @@ impl UndeleteArgs {
         // Loaded on first use, so that plain etcd keys are reported before a missing kubeconfig.
         let client = OnceCell::new();
         let name = self.context.as_deref();
-        let file = || self.kubeconfig.clone().or_else(find_admin_kubeconfig);
+        let file = || self.kubeconfig.clone().or_else(|| find_admin_kubeconfig(context));
         let connect =
             || client.get_or_try_init(async || Client::new(file().as_deref(), name).await);
         let find = async |view: &View, keys: &[KeyValue<'_>]| -> Result<_, Failure> {
@@ -68,7 +68,7 @@ impl UndeleteArgs {
             Ok(Some(find_lost(connect().await?, view, keys).await?))
         };
         block_on(async {
-            let inspector = self.open_source().await?;
+            let inspector = self.open_source(context).await?;
             let read = async || match connect().await {
                 Ok(client) => Ok(read_revision(client).await?),
                 Err(_) => Ok(LiveRevision::NotConsulted),

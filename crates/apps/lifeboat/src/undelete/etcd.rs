@@ -25,7 +25,7 @@ impl UndeleteArgs {
     ) -> Result<(), Failure> {
         let keyring = self.load_live_keyring()?;
         block_on(async {
-            let inspector = self.open_source().await?;
+            let inspector = self.open_source(context).await?;
             let cluster = match &inspector.source {
                 Source::Repository(_, cluster) => Some(cluster),
                 _ => None,
@@ -98,7 +98,7 @@ impl UndeleteArgs {
         context: &CommandContext,
         cluster: Option<&ClusterName>,
     ) -> Result<Connection, Failure> {
-        let (connector, endpoints) = self.view.source_args.live_cluster(context, cluster)?;
+        let (connector, endpoints) = context.connect_to_cluster_of(cluster)?;
         let mut choice = etcd_live::choose(&connector, &endpoints).await?;
         Ok(choice.candidates.swap_remove(0).connection)
     }

@@ -4,8 +4,8 @@
 //! precedes a change then goes to standard error.
 
 use crate::{
-    connection::ConnectionArgs,
     context::CommandContext,
+    context::connection::ConnectionArgs,
     control_characters::escape_bytes,
     inspect::args::ViewArgs,
     loss::require_acceptance,

@@ -114,8 +114,8 @@ impl UndoArgs {
         context: &CommandContext,
         selection: &Selection,
     ) -> Result<(), Failure> {
-        let inspector = self.past.view.inspector().await?;
-        let cluster = self.reach_cluster(&inspector).await;
+        let inspector = self.past.view.inspector(context).await?;
+        let cluster = self.reach_cluster(context, &inspector).await;
         let lag = match &cluster {
             Some(cluster) => undelete::wait_for_history(&inspector, cluster.revision).await?,
             None => None,
@@ -143,7 +143,7 @@ impl UndoArgs {
         selection: &Selection,
         names: &BTreeSet<NamedChange>,
     ) -> Result<(), Failure> {
-        let inspector = super::open_for_plan(&self.past.view).await?;
+        let inspector = super::open_for_plan(context, &self.past.view).await?;
         let read = async || -> Result<_, Failure> {
             let mut timeline = self.past.open(&inspector, selection, Follow::Edits, None).await?;
             check_is_kubernetes(&timeline)?;
@@ -158,8 +158,9 @@ impl UndoArgs {
         let has_history = timeline.view().point().is_some_and(|point| point.chosen.has_history);
         let mut lag = None;
         if has_history && !has_ended && self.depends_on_latest_writes(&inspector) {
-            let live =
-                Cluster::reach(self.kubeconfig.as_deref(), self.context.as_deref()).await?.revision;
+            let live = Cluster::reach(context, self.kubeconfig.as_deref(), self.context.as_deref())
+                .await?
+                .revision;
             lag = undelete::wait_for_history(&inspector, live).await?;
             if live != LiveRevision::Known(timeline.view().revision()) {
                 drop((timeline, all));
@@ -183,11 +184,15 @@ impl UndoArgs {
     }
 
     /// A listing needs no cluster, so one that does not respond soon is ignored.
-    async fn reach_cluster(&self, inspector: &Inspector) -> Option<Cluster> {
+    async fn reach_cluster(
+        &self,
+        context: &CommandContext,
+        inspector: &Inspector,
+    ) -> Option<Cluster> {
         if !self.depends_on_latest_writes(inspector) {
             return None;
         }
-        let reach = Cluster::reach(self.kubeconfig.as_deref(), self.context.as_deref());
+        let reach = Cluster::reach(context, self.kubeconfig.as_deref(), self.context.as_deref());
         tokio::time::timeout(REACH_TIMEOUT, reach).await.ok()?.ok()
     }
 
@@ -268,7 +273,8 @@ impl UndoArgs {
         use super::{ViewArgs, api, render};
         use undelete::api::{Client, dry_run, read_live};
 
-        let admin = self.kubeconfig.is_none().then(api::find_admin_kubeconfig).flatten();
+        let admin =
+            self.kubeconfig.is_none().then(|| api::find_admin_kubeconfig(context)).flatten();
         let admin = admin.as_deref();
         let mut kubectl_flags =
             repeat_flags::<Self>(|flag| ["kubeconfig", "context"].contains(&flag));

@@ -83,18 +83,96 @@ fn an_export_is_the_snapshot_that_went_in_and_replaces_nothing_unasked_or_unprov
 }
 
 #[test]
-fn bash_completes_the_commands_and_flags_that_help_shows() {
+fn bash_completes_commands_flags_and_the_names_in_the_repository() {
     let dir = Workdir::new();
-    let complete = |words: &str| {
+    dir.lifeboat(BACKUP).ok();
+    dir.lifeboat("keep latest --repo repo --as before-upgrade").ok();
+    let complete = |line: &str| {
+        // bash also splits its list of words at colons.
+        let words = line.replace(':', " : ");
         let script = format!(
-            r#"source <("$0" completions bash); COMP_WORDS=(lifeboat {words}); COMP_CWORD=$((${{#COMP_WORDS[@]}} - 1))
-            _lifeboat lifeboat "${{COMP_WORDS[-1]}}" "${{COMP_WORDS[-2]}}"; echo "${{COMPREPLY[@]}}""#
+            r#"PATH=${{0%/*}}:$PATH; source <(lifeboat completions bash); COMP_LINE="lifeboat {line}"
+            COMP_WORDS=(lifeboat {words}); COMP_CWORD=$((${{#COMP_WORDS[@]}} - 1))
+            _clap_complete_lifeboat lifeboat "${{COMP_WORDS[-1]}}" || true; echo "${{COMPREPLY[@]}}""#
         );
-        dir.shell(&script).ok().stdout
+        let run = dir.shell(&script).ok();
+        assert_eq!(run.stderr, "");
+        run.stdout.trim_end().to_owned()
     };
-    assert_eq!(complete("back"), "backup\n");
-    assert_eq!(complete("snapshot restore --dr"), "--dry-run\n");
-    assert_eq!(complete("cluster-health --cac"), "--cacert\n");
+    assert_eq!(complete("back"), "backup");
+    assert_eq!(complete("snapshot restore --dr"), "--dry-run");
+    assert_eq!(complete("cluster-health --cac"), "--cacert");
+    assert_eq!(complete("snapshot status s."), "s.db");
+    assert_eq!(complete("list --repo repo --cluster p"), "prod");
+    assert_eq!(complete("restore --repo file://$PWD/repo bef"), "before-upgrade");
+    assert_eq!(complete("keep --repo repo --remove b"), "before-upgrade");
+    let name = complete("export out.db --repo repo --at 6");
+    dir.lifeboat(&format!("show {name} --repo repo")).ok();
+    assert_eq!(complete("show --repo missing l"), "");
+}
+
+#[test]
+fn verdicts_warnings_and_errors_have_colour_only_on_a_terminal() {
+    let dir = Workdir::new();
+    dir.lifeboat(BACKUP).ok();
+    for (line, coloured) in [
+        ("verify --repo repo", "\x1b[32mverified\x1b[0m: "),
+        ("status --repo repo --stale-after 1s", "\x1b[31mNOT PROTECTED: prod\x1b[0m"),
+        ("show time:2999-01-01 --repo repo", "\x1b[33mwarning:\x1b[0m "),
+        ("show nosuch --repo repo", "\x1b[31merror:\x1b[0m "),
+    ] {
+        let on_terminal = |variables: &str| {
+            let script = format!(r#"script -qec "'$0' {line}" /dev/null </dev/null"#);
+            dir.shell(&format!("TERM=xterm {variables} {script}")).stdout
+        };
+        assert!(on_terminal("NO_COLOR=").contains(coloured), "{line}");
+        assert!(!on_terminal("NO_COLOR=1").contains(coloured), "{line}");
+        let piped = dir.lifeboat(line);
+        assert!(!piped.stdout.contains('\x1b') && !piped.stderr.contains('\x1b'), "{piped}");
+    }
+}
+
+#[test]
+fn wrong_missing_and_misplaced_keys_have_their_own_errors() {
+    let dir = Workdir::new();
+    dir.shell(&format!("age-keygen -o key; age-keygen -o other; \"$0\" {BACKUP} --identity key"))
+        .ok();
+    for command in ["restore", "verify", "export out.db", "inspect ls"] {
+        let run = |flags: &str| dir.lifeboat(&format!("{command} --repo repo{flags}"));
+        run("").code_is(1).stderr_has(&["no private key was specified", "--identity FILE"]);
+        run(" --identity other").code_is(1).stderr_has(&["the private key is the wrong one"]);
+        run(" --key key").code_is(2).stderr_has(&["TLS client key", "--identity key"]);
+    }
+}
+
+#[test]
+fn backup_has_one_size_and_state_in_all_commands() {
+    let dir = Workdir::new();
+    let made = format!("{BACKUP} --include s.db --include-unencrypted");
+    let made = dir.lifeboat(&made).done().stdout;
+    let listed = dir.lifeboat("list --repo repo").ok().stdout;
+    let cells: Vec<_> = listed.trim_end().split(", ").collect();
+    assert!(
+        made.ends_with(&format!("{} stored as {}, {}\n", cells[5], cells[6], cells[8])),
+        "{made}"
+    );
+    assert!(
+        dir.lifeboat("show --repo repo").ok().stdout.contains(&format!("stored      {}", cells[6]))
+    );
+    assert!(dir.lifeboat("status --repo repo").stdout.contains("at creation"));
+}
+
+#[test]
+fn restore_ends_with_the_next_step_and_a_dry_run_does_not_claim_to_restore() {
+    let dir = Workdir::new();
+    dir.lifeboat(BACKUP).ok();
+    let planned = dir.lifeboat("restore --repo repo --data-dir out -n").ok();
+    assert!(
+        planned.stdout.starts_with("would restore") && !format!("{planned}").contains("restoring")
+    );
+    let restored = dir.lifeboat("restore --repo repo --data-dir out -y").ok();
+    let last = restored.stderr.lines().last().unwrap();
+    assert!(last.starts_with("next: ") && last.ends_with("--data-dir out"), "{restored}");
 }
 
 #[test]
@@ -130,7 +208,10 @@ fn list_prints_a_table_on_a_terminal_and_plain_values_in_a_pipe() {
         panic!("{table}");
     };
     assert!(
-        header.starts_with("NAME ") && row.ends_with(" verified") && row.len() <= 80,
+        header.starts_with("NAME ")
+            && header.contains("DATE")
+            && row.ends_with(" verified")
+            && row.len() <= 80,
         "{table}"
     );
     for plain in [dir.lifeboat("list --repo repo").ok().stdout, on_terminal("-w simple")] {

@@ -111,7 +111,7 @@ fn every_command_for_files_reads_compressed_ones_and_archives() {
 #[test]
 fn a_dry_run_of_a_file_makes_nothing_and_ends_as_the_restore_would() {
     let dir = Workdir::new();
-    for line in ["restore s.db --dry-run", "restore s.db --plan", "snapshot restore -n s.db"] {
+    for line in ["restore s.db --dry-run", "snapshot restore -n s.db"] {
         assert!(dir.lifeboat(line).ok().stdout.starts_with("would restore"));
     }
     dir.lifeboat("restore s.db --dry-run --data-dir .").code_is(5);

@@ -27,7 +27,7 @@ fn what_speaks_against_a_restore_is_told_before_anything_is_fetched() {
 
     let used = folder.path().join("used");
     fs::create_dir_all(used.join("member")).unwrap();
-    for plan in [&[][..], &["--plan"]] {
+    for plan in [&[][..], &["--dry-run"]] {
         let refused = |code, words: &[&str], arguments: &[&str]| {
             let run = repo.run(["restore"].iter().chain(arguments).chain(plan)).code_is(code);
             run.stderr_has(words).stderr_has(&["help: "]);
@@ -65,14 +65,15 @@ fn a_missing_identity_and_a_used_folder_for_files_are_told_before_anything_is_fe
 
     let keyless = Repo { keys: None, ..repo.clone() };
     keyless.run(restore).code_is(1).stderr_has(&[&keys.recipient, "--identity"]);
-    let planned = keyless.run(restore.iter().chain(&["--plan"])).code_is(1);
+    let planned = keyless.run(restore.iter().chain(&["--dry-run"])).code_is(1);
     assert!(planned.stdout.contains("PROBLEM") && planned.stdout.contains(&keys.recipient));
 
     // Several things at once: all of them are told.
     let used = folder.path().join("used");
     fs::create_dir_all(used.join("something")).unwrap();
     let into = ["--include-to", text(&used)];
-    let json = keyless.run(restore.iter().chain(&into).chain(&["--plan", "-w", "json"])).code_is(1);
+    let json =
+        keyless.run(restore.iter().chain(&into).chain(&["--dry-run", "-w", "json"])).code_is(1);
     let problems = json.json()["problems"].as_array().unwrap().clone();
     assert_eq!(problems.len(), 2, "{problems:?}");
     repo.run(restore.iter().chain(&into)).code_is(5).stderr_has(&["used", "is not empty"]);
@@ -87,7 +88,7 @@ fn a_plan_says_from_where_for_whom_and_what_room_it_takes_and_does_nothing() {
     repo.backup(&snapshot()).ok();
     let to = folder.path().join("to");
     let peers = "m1=http://10.0.0.1:2380,m2=http://10.0.0.2:2380";
-    let restore = ["restore", "--plan", "--all-members", text(&to), "--initial-cluster", peers];
+    let restore = ["restore", "--dry-run", "--all-members", text(&to), "--initial-cluster", peers];
     let bump = crate::bump::ClockBump::now();
     let said = repo.run(restore).ok().stdout;
     bump.assert_printed(&said, "revision  600, bumped to ");

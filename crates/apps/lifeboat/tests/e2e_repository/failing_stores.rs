@@ -131,7 +131,7 @@ fn a_store_that_never_answered_is_waited_for_aloud_and_then_given_up() {
     let file = snapshot();
     let backup = ["backup", "--cluster", "prod", "--from-file", text(&file)];
     std::thread::scope(|scope| {
-        for arguments in [&["list"][..], &["restore", "--plan"], &backup] {
+        for arguments in [&["list"][..], &["restore", "--dry-run"], &backup] {
             let repo = &repo;
             scope.spawn(move || {
                 let run = repo.run(arguments).code_is(4);

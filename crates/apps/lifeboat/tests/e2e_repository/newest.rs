@@ -14,7 +14,7 @@ fn old_data_that_are_saved_late_are_neither_restored_nor_do_they_push_out_newer_
     assert_eq!(repo.names(), [newer.clone(), older.clone()]);
 
     let data = folder.path().join("data");
-    let restore = ["restore", "--data-dir", text(&data), "--plan"];
+    let restore = ["restore", "--data-dir", text(&data), "--dry-run"];
     let plan = repo.run(restore).ok();
     assert!(plan.stdout.contains(&format!("restoring {newer}")), "{plan}");
     assert!(plan.stdout.contains("has fallen") && plan.stdout.contains(&older), "{plan}");

@@ -41,7 +41,7 @@ fn requests_do_not_grow_with_old_backups_and_claims_that_are_locked() {
     assert!(asked <= 2 * written, "{asked} locks were asked for with {written} claims");
 
     let folder = tempfile::tempdir().unwrap();
-    let plan = ["restore", "--plan", "--all-members", text(folder.path())];
+    let plan = ["restore", "--dry-run", "--all-members", text(folder.path())];
     for arguments in [&["show"][..], &["verify"], &plan] {
         assert_eq!(count("GET", "manifest.json", arguments), 4, "{arguments:?}");
     }

@@ -179,7 +179,8 @@ fn the_name_of_a_pin_selects_its_backup() {
     repo.run(["keep", "latest", "--as", "before-upgrade"]).ok();
     let latest = reported(&repo.backup(&crate::e2e_repository::snapshot()).ok()).remove(0);
     let data = folder.path().join("data");
-    let restore = ["restore", "--data-dir", crate::e2e_repository::text(&data), "--plan", "--at"];
+    let restore =
+        ["restore", "--data-dir", crate::e2e_repository::text(&data), "--dry-run", "--at"];
     for command in [&restore[..], &["show"], &["verify"]] {
         let run = repo.run(command.iter().chain(&["before-upgrade"])).ok();
         assert!(run.stdout.contains(&pinned), "{run}");

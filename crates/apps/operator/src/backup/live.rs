@@ -279,7 +279,7 @@ impl From<HashMismatch> for HashKvPolicy {
 /// Fills a status with what the manifest of a backup says. `url` is the store's.
 pub fn fill_status(status: &mut EtcdBackupStatus, manifest: &Manifest, url: &str) {
     let object = &manifest.object;
-    let include = manifest.include.as_ref().map_or(0, |include| include.object.stored.bytes);
+
     let hash_kv = &manifest.etcd.hash_kv;
     status.phase = Some(BackupPhase::Succeeded);
     status.retry_at = None;
@@ -291,7 +291,7 @@ pub fn fill_status(status: &mut EtcdBackupStatus, manifest: &Manifest, url: &str
     status.revision = Some(manifest.etcd.revision);
     status.size = Some(humanize_bytes(manifest.db.bytes));
     status.size_bytes = Some(manifest.db.bytes);
-    status.stored_bytes = Some(object.stored.bytes + include);
+    status.stored_bytes = Some(manifest.stored_bytes());
     status.sha256 = Some(manifest.db.sha256.clone());
     status.etcd_version = manifest.etcd.version.clone();
     status.verification = Some(BackupVerification {

@@ -180,6 +180,7 @@ fn classify_error(error: &HistoryError, selection: &Selection) -> SourceError {
         }
         HistoryError::Find(_) => "lifeboat list",
         HistoryError::NoHistory { .. }
+        | HistoryError::MarkOrBackup { .. }
         | HistoryError::NoSuchPoint { .. }
         | HistoryError::AheadOfHistory(_)
         | HistoryError::Repository(RepositoryError::NoSuchMark { .. }) => "lifeboat history status",

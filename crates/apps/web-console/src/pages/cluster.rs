@@ -261,7 +261,7 @@ fn render_backup(scope: &Scope, backup: &ListedBackup) -> Markup {
             td.number { (manifest.etcd.revision.0) }
             td.number { (ui::count(manifest.etcd.live_keys)) }
             td.number { (humanize_bytes(manifest.db.bytes)) }
-            td.number { (humanize_bytes(backup.stored_bytes())) }
+            td.number { (humanize_bytes(backup.manifest.stored_bytes())) }
             td { @if tone == Tone::Good { (ui::ago(verified)) } @else { "–" } }
         }
     }

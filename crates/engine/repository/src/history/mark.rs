@@ -100,6 +100,23 @@ impl Repository {
         Ok(name)
     }
 
+    /// The names of the marks, without reading them or the rest of history.
+    pub async fn list_marks(&self, cluster: &ClusterName) -> Result<Vec<PinName>, RepositoryError> {
+        let prefix = format!("{}marks/", history_folder(cluster));
+        let entries = self.store().list(&prefix).await?;
+        let names = entries.iter().filter_map(|entry| entry.path.strip_prefix(&prefix));
+        Ok(names.filter_map(|name| name.strip_suffix(".json")?.parse().ok()).collect())
+    }
+
+    /// Reads one mark.
+    pub async fn read_mark(
+        &self,
+        cluster: &ClusterName,
+        name: &PinName,
+    ) -> Result<Mark, RepositoryError> {
+        read_json(self.store(), &mark_path(cluster, name)).await
+    }
+
     /// Removes a mark or a hold.
     pub async fn remove_mark(
         &self,

@@ -225,15 +225,7 @@ impl Loss {
 
 /// A backup at the revision `base` with the history up to `last`, as `--at` takes it.
 pub(super) fn name_point(backup: BackupId, base: Revision, last: Revision) -> String {
-    if last == base { shorten(backup) } else { format!("{backup}@{last}") }
-}
-
-/// A backup's name without its leading zeros, which commands accept too.
-fn shorten(backup: BackupId) -> String {
-    match backup.at_least() {
-        0 => backup.to_string(),
-        _ => backup.to_string().trim_start_matches('0').to_owned(),
-    }
+    if last == base { backup.to_short() } else { format!("{backup}@{last}") }
 }
 
 impl fmt::Display for Loss {

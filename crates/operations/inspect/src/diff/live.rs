@@ -3,7 +3,7 @@
 use crate::{InspectError, View};
 use etcd_live::{Connection, Connector, Endpoint, KeyRange, LiveKey, choose};
 use kube_objects::{Catalog, DEFAULT_PREFIX, find_clusters};
-use tokio::runtime::{Builder, Runtime};
+use runtime::block_on;
 use units::Revision;
 
 /// A cluster at the revision that it had when it was opened. Its methods block.
@@ -12,15 +12,12 @@ pub struct LiveCluster {
     connection: Connection,
     revision: Revision,
     has_default_prefix: bool,
-    runtime: Runtime,
 }
 
 impl LiveCluster {
     /// Connects to the best member, and fixes the revision with a linearizable read.
     pub fn open(connector: &Connector, endpoints: &[Endpoint]) -> Result<Self, InspectError> {
-        let runtime = Builder::new_current_thread().enable_all().build();
-        let runtime = runtime.map_err(InspectError::Runtime)?;
-        let opened = runtime.block_on(async {
+        block_on(async {
             let connection = choose(connector, endpoints).await?.candidates.remove(0).connection;
             let namespaces = KeyRange::prefix(format!("{DEFAULT_PREFIX}/namespaces/").as_bytes());
             let mut pages = connection.read_range(namespaces);
@@ -28,18 +25,8 @@ impl LiveCluster {
             let pairs = page.iter().map(|kv| (&kv.key[..], &kv.value[..]));
             let has_default_prefix = !find_clusters(pairs).is_empty();
             let revision = pages.revision().expect("a page was read");
-            Ok::<_, InspectError>((connection, revision, has_default_prefix))
-        });
-        match opened {
-            Ok((connection, revision, has_default_prefix)) => {
-                Ok(Self { connection, revision, has_default_prefix, runtime })
-            }
-            Err(error) => {
-                // A name lookup may still be blocked.
-                runtime.shutdown_background();
-                Err(error)
-            }
-        }
+            Ok(Self { connection, revision, has_default_prefix })
+        })
     }
 
     /// The member that is read.
@@ -62,7 +49,7 @@ impl LiveCluster {
         let mut page = Vec::new().into_iter();
         std::iter::from_fn(move || {
             if page.len() == 0 {
-                match self.runtime.block_on(pages.as_mut()?.next()) {
+                match block_on(pages.as_mut()?.next()) {
                     Ok(keys) => page = keys?.into_iter(),
                     Err(error) => {
                         pages = None;

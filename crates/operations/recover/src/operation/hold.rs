@@ -1,8 +1,8 @@
 //! Keeps the point of a run from being pruned.
 
-use super::block_on;
 use history::HistoryAccess;
 use repository::keep::PinName;
+use runtime::block_on;
 use source::RepositoryPoint;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -23,7 +23,7 @@ impl HeldPoint {
     pub(super) fn hold(point: &RepositoryPoint) -> Option<Self> {
         let RepositoryPoint { access, chosen, .. } = point;
         let held = block_on(async { timeout(STORE_TIMEOUT, access.hold_point(chosen)).await });
-        let Ok(Ok(Some(mark))) = held else { return None };
+        let Ok(Some(mark)) = held else { return None };
         Some(Self { access: access.clone(), mark, is_left_in_place: false })
     }
 }

@@ -1,9 +1,9 @@
 //! Downloads the backup while the hosts are surveyed. It goes to an unnamed temporary file, so a
 //! run that is refused leaves nothing behind.
 
-use super::block_on;
 use backup::Watcher;
 use history::{HistoryError, ReplayPurpose};
+use runtime::block_on;
 use source::{LoadedPoint, RepositoryPoint};
 use std::sync::{Arc, OnceLock};
 use tokio::sync::oneshot;
@@ -35,7 +35,7 @@ impl Prefetch {
                     () = sender.closed() => None,
                 }
             });
-            if let Ok(Some(fetched)) = fetched {
+            if let Some(fetched) = fetched {
                 let _ = sender.send(fetched);
             }
         });

@@ -207,7 +207,7 @@ impl Explain for RunError {
                 "check the etcd logs on the hosts; run the same command to resume, or `lifeboat \
                  recover rollback` to undo the reversible steps"
             ),
-            Self::NotSuspended { .. } => advise!("run the same command to try again"),
+            Self::NotSuspended { .. } => advise!("to try again, run the same command; to let the jobs run, add `--suspend-jobs=false`"),
             Self::Write { .. } => advise!("check the directory's permissions and free disk space"),
             Self::Journal(error) => error.advice(),
             Self::Build(error) => error.advice(),
@@ -226,7 +226,7 @@ impl Explain for RunError {
             ),
             Self::NoEtcdUser => advise!(DENIED),
             Self::Unfinished { .. } => advise!("resume that run, or roll it back"),
-            Self::RollingBack { .. } => advise!("finish the rollback"),
+            Self::RollingBack { run } => advise!("finish the rollback: `lifeboat recover rollback {}`").about(run),
             Self::Committed { replaces: None, .. } => advise!(
                 "the old data is still on the hosts; to move it back manually, see docs/recover/steps.md"
             ),
@@ -235,12 +235,15 @@ impl Explain for RunError {
                  replace {} again, run `lifeboat recover replace`"
             )
             .about(member),
-            Self::RolledBack { .. } => {
-                advise!("there is nothing to commit: the old data is in place")
+            Self::RolledBack { followed: Some(run), .. } => advise!("the earlier run {} is in place: `lifeboat recover commit {}` commits it").about(run),
+Self::RolledBack { .. } => {
+advise!("there is nothing to commit: the old data is in place")
             }
-            Self::SpecChanged(_) | Self::MembershipChanged { .. } => {
-                advise!("roll the run back, then start again")
-            }
+            Self::SpecChanged(changed) => advise!(
+                "nothing was changed; to resume, revert the cluster file; to use the changed file, \
+                 run `lifeboat recover rollback {}` and start again"
+            ).about(&changed.run),
+            Self::MembershipChanged { run } => advise!("run `lifeboat recover rollback {}`, then start again").about(run),
             Self::Overtaken { is_final: true, .. } => advise!(
                 "nothing was changed, and no action is needed: the later run was committed, so \
                  this run is closed. Its old data is still on the hosts; to move it back \

@@ -166,20 +166,20 @@ fn row(target: &TargetReport, manifest: &Manifest) -> Vec<String> {
         manifest.etcd.revision.to_string(),
         manifest.etcd.live_keys.to_string(),
         humanize_bytes(manifest.db.bytes),
-        humanize_bytes(manifest.object.stored.bytes),
+        humanize_bytes(manifest.stored_bytes()),
     ]
 }
 
 fn line(repository: &str, manifest: &Manifest) -> String {
     format!(
-        "{}: {} in {}: revision {}, {} keys, {} stored as {}{}\n",
+        "{}: {} in {}: revision {}, {} keys, {} stored as {}{}, verified\n",
         manifest.cluster,
         manifest.id,
         repository,
         manifest.etcd.revision,
         manifest.etcd.live_keys,
         humanize_bytes(manifest.db.bytes),
-        humanize_bytes(manifest.object.stored.bytes),
+        humanize_bytes(manifest.stored_bytes()),
         if manifest.encryption.is_some() { ", encrypted" } else { "" },
     )
 }

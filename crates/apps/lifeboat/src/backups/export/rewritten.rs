@@ -63,8 +63,8 @@ impl ExportArgs {
         let cluster = point.in_repository().map(|it| it.chosen.backup.manifest.cluster.clone());
         let floor = point.floor();
         let source = point.verify(print_finding)?;
-        let config = self.source_args.repository.config.as_deref();
-        let floor = floor.max(find_live_floor(context, config, cluster.as_ref())?);
+
+        let floor = floor.max(find_live_floor(&context.with_cluster(cluster.as_ref())));
         let revision = source.survey().revision();
         let bump = choose_bump(self.bump_revision.unwrap_or_default(), floor, revision, bump)?;
         let warn = |error: export::ExportError| Failure::from(error).warn();

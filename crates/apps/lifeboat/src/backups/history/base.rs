@@ -25,7 +25,7 @@ impl BaseArgs {
     pub(super) fn run(self, context: &CommandContext) -> Result<(), Failure> {
         let interrupt = Interrupt::watch()?;
         let (made, cluster) = block_on(async {
-            let (access, target) = self.write.open().await?;
+            let (access, target) = self.write.open(context).await?;
             let options =
                 backup::Options { spool_dir: access.spool_dir.clone(), ..Default::default() };
             Ok((access.make_base(target, options, interrupt.wait()).await?, access.cluster))

@@ -1,12 +1,7 @@
 use super::WriteArgs;
 use crate::{
-    backups::{
-        args::{load_settings, require_cluster_name, setting, spool_dir},
-        backup::{connect_as_configured, find_configured_cluster},
-        encoding::usage,
-        known,
-    },
-    context::{CommandContext, block_on},
+    backups::known,
+    context::{CommandContext, block_on, find_configured_cluster},
     interrupt::Interrupt,
     output::{self, Format},
     report::{Failure, in_flags},
@@ -84,29 +79,27 @@ impl CaptureArgs {
 
     fn make_job(&self, context: &CommandContext) -> Result<CaptureJob, Failure> {
         let write = &self.write;
-        let config = load_settings(write.repository.config.as_deref())?;
-        let cluster = require_cluster_name(write.cluster.as_ref(), config.as_ref())?;
-        let named = config.as_ref().and_then(|config| config.cluster(&cluster));
+        let config = context.config.settings()?;
+        let cluster = context.cluster_name()?;
+        let named = config.and_then(|config| config.cluster(&cluster));
         let defaults = named.and_then(|named| named.history.clone()).unwrap_or_default();
         let options = self.choose_options(defaults.to_capture_options())?;
-        let repo = setting(write.repository.repo.as_deref(), "LIFEBOAT_REPO");
-        let place =
-            write.repository.place_of(repo.as_deref().or_else(|| named?.history_repository()))?;
-        let spool_dir = spool_dir(write.spool_dir.as_ref(), &write.repository)?;
+        let repo = context.repos.first().map(String::as_str);
+        let place = context.find_repository(repo.or_else(|| named?.history_repository()))?;
+        let spool_dir = context.spool_dir(write.spool_dir.as_ref())?;
         let config = config.filter(|_| !context.connection.names_endpoints());
         let mut backup_options = backup::Options::default();
         let (connector, endpoints) = if let Some(config) = &config {
             let configured = find_configured_cluster(config, &cluster)?;
             backup_options = settings::backup_options(config, configured);
-            connect_as_configured(configured)?
+            context.connect_as_configured(configured)?
         } else {
-            let connector = Connector::new(context.connection.connect_options()?)?;
-            (connector, context.connection.endpoints()?)
+            context.connect_by_flags()?
         };
         // Capturing works without a private key, so only a key that was passed must be readable.
-        let identities = match write.identities.read()? {
+        let identities = match context.keys.read()? {
             passed if !passed.is_empty() => passed,
-            none => place.configured_identities(&write.identities).unwrap_or_else(|failure| {
+            none => place.configured_identities().unwrap_or_else(|failure| {
                 failure.warn();
                 none
             }),
@@ -133,9 +126,9 @@ impl CaptureArgs {
                 .map(|dir| StoppedMember::new(dir, self.wal_dir.clone()))
                 .or(default.member),
         };
-        options
-            .check()
-            .map_err(|error| usage(format!("--{error}"), "correct the value, or omit the flag"))?;
+        options.check().map_err(|error| {
+            Failure::usage(format!("--{error}"), "correct the value, or omit the flag")
+        })?;
         Ok(options)
     }
 }

@@ -1,5 +1,5 @@
+use crate::context::flags;
 use crate::{
-    backups::args::{IdentityArgs, RepositoryArgs, one_cluster},
     context::{CommandContext, block_on},
     encryption_at_rest::EncryptionArgs,
     output::{self, Format},
@@ -7,7 +7,7 @@ use crate::{
     source_args::query_live_state,
 };
 use history::{HistoryAccess, RestorePoint};
-use repository::{ClusterName, keep::PinName};
+use repository::keep::PinName;
 use serde_json::json;
 use settings::Span;
 
@@ -21,6 +21,7 @@ use settings::Span;
 ///   lifeboat history mark before-upgrade --repo s3://backups/etcd
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
+#[command(args(flags::repository()), arg(flags::cluster()), args(flags::keys()))]
 pub(crate) struct MarkArgs {
     /// Name of the mark
     name: PinName,
@@ -37,35 +38,25 @@ pub(crate) struct MarkArgs {
     #[arg(long, value_name = "SPAN", default_value = "30s")]
     wait: Span,
 
-    /// Cluster name, if the repository has several [env: LIFEBOAT_CLUSTER]
-    #[arg(long, value_name = "NAME")]
-    cluster: Option<ClusterName>,
-
     #[command(flatten)]
     encryption: EncryptionArgs,
-
-    #[command(flatten)]
-    repository: RepositoryArgs,
-
-    #[command(flatten)]
-    identities: IdentityArgs,
 }
 
 impl MarkArgs {
     pub(super) fn run(self, context: &CommandContext) -> Result<(), Failure> {
-        let (place, name) = (self.repository.place()?, &self.name);
+        let (place, name) = (context.repository()?, &self.name);
         let identities = match self.at.as_ref().is_some_and(history::RestorePoint::names_key) {
-            true => place.configured_identities(&self.identities)?,
+            true => place.configured_identities()?,
             false => codec::Identities::none(),
         };
         let keyring = self.encryption.load()?;
-        let (config, cluster) = (self.repository.config.as_deref(), self.cluster.as_ref());
+
         let marks_present = self.at.is_none() && !self.remove;
-        let live = marks_present.then(|| query_live_state(context, config, cluster)).transpose()?;
+        let live = marks_present.then(|| query_live_state(context));
         let auth_fingerprint = live.flatten().and_then(|live| live.auth_fingerprint);
         let (json, text) = block_on(async {
-            let repository = place.open(&self.identities).await?;
-            let cluster = one_cluster(&repository, self.cluster.as_ref()).await?;
+            let repository = place.open().await?;
+            let cluster = context.select_cluster(&repository).await?;
             if self.remove {
                 repository.remove_mark(&cluster, name).await?;
                 return Ok((

@@ -1,15 +1,12 @@
+use crate::context::flags;
 use crate::{
-    backups::args::{BackupFilter, RepositoryArgs},
     context::{CommandContext, block_on},
     output::{self, Format, humanize_bytes},
     report::{Failure, for_cluster},
 };
 use advice::advise;
 use jiff::Timestamp;
-use repository::{
-    ClusterName,
-    history::{HistoryStatus, StretchStatus},
-};
+use repository::history::{HistoryStatus, StretchStatus};
 use serde::Serialize;
 use units::ago;
 
@@ -21,14 +18,8 @@ use units::ago;
 ///   lifeboat history status --repo s3://backups/etcd
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
-pub(crate) struct StatusArgs {
-    /// Cluster name; repeatable [default: all] [env: LIFEBOAT_CLUSTER]
-    #[arg(long = "cluster", value_name = "NAME")]
-    clusters: Vec<ClusterName>,
-
-    #[command(flatten)]
-    repository: RepositoryArgs,
-}
+#[command(args(flags::repository()), arg(flags::clusters()))]
+pub(crate) struct StatusArgs {}
 
 #[derive(Serialize)]
 struct StatusJson<'a> {
@@ -41,9 +32,9 @@ struct StatusJson<'a> {
 impl StatusArgs {
     pub(super) fn run(self, context: &CommandContext) -> Result<(), Failure> {
         block_on(async {
-            let repository = self.repository.open().await?;
-            let filter = BackupFilter { clusters: self.clusters, since: None, until: None };
-            for cluster in filter.clusters(&repository).await? {
+            let repository = context.repository()?.open().await?;
+
+            for cluster in context.select_clusters(&repository).await? {
                 let (mut catalog, listing) =
                     (repository.history(&cluster).await?, repository.backups(&cluster).await?);
                 if let Err(error) = repository.confirm_history(&cluster, &mut catalog).await {

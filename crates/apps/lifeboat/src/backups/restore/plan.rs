@@ -70,8 +70,7 @@ struct PlanJson<'a> {
     dry_run: bool,
     /// As in the result of a restore.
     members: Vec<MemberJson>,
-    /// The released form of `members`.
-    data_dirs: Vec<DataDirJson>,
+
     rooms: Vec<RoomJson>,
     /// What a person should know of the new cluster.
     notes: &'a [String],
@@ -83,12 +82,6 @@ struct PlanJson<'a> {
 #[derive(Serialize)]
 struct MemberJson {
     name: String,
-    data_dir: PathBuf,
-}
-
-#[derive(Serialize)]
-struct DataDirJson {
-    member: String,
     data_dir: PathBuf,
 }
 
@@ -138,7 +131,7 @@ impl Plan {
         let (planned, chosen) = (&self.planned, &self.point.chosen);
         let (url, manifest) = (self.point.access.repository.store().url(), &chosen.backup.manifest);
         let data_dirs = planned.data_dirs().into_iter();
-        let members = data_dirs.clone().map(|(name, data_dir)| MemberJson { name, data_dir });
+        let members = data_dirs.map(|(name, data_dir)| MemberJson { name, data_dir });
         let rooms = self.rooms.iter().cloned();
         PlanJson {
             repository: url,
@@ -160,9 +153,7 @@ impl Plan {
             target_version: self.target_version().map(|target| target.to_string()),
             dry_run: true,
             members: members.collect(),
-            data_dirs: data_dirs
-                .map(|(member, data_dir)| DataDirJson { member, data_dir })
-                .collect(),
+
             rooms: rooms
                 .map(|Room { path, needed, available }| RoomJson {
                     path,
@@ -171,7 +162,7 @@ impl Plan {
                 })
                 .collect(),
             notes: &planned.notes,
-            problems: self.problems.iter().map(|problem| problem.error.to_string()).collect(),
+            problems: self.problems.iter().map(ToString::to_string).collect(),
             manifest,
         }
     }
@@ -180,13 +171,14 @@ impl Plan {
         let (planned, chosen) = (&self.planned, &self.point.chosen);
         let (url, manifest) = (self.point.access.repository.store().url(), &chosen.backup.manifest);
         let (replay, now) = (chosen.replay.as_ref(), Timestamp::now());
+        let verb = if self.dry_run { "would restore" } else { "restoring" };
         let mut text = match replay {
             Some(replay) => format!(
-                "restoring {} at {}\n",
+                "{verb} {} at {}\n",
                 manifest.cluster,
                 replay.describe(&self.point.requested, now)
             ),
-            None => format!("restoring {} of {}\n", manifest.id, manifest.cluster),
+            None => format!("{verb} {} of {}\n", manifest.id, manifest.cluster),
         };
         let mut line = |name: &str, value: &str| text += &format!("  {name:<9} {value}\n");
         line("from", &format!("{url}/{}", manifest.db_path()));
@@ -260,7 +252,7 @@ impl Plan {
             line("note", &note);
         }
         for problem in problems.iter().filter(|problem| problem.exit != Exit::KnownLoss) {
-            line("PROBLEM", &problem.error.to_string().replace('\n', ": "));
+            line("PROBLEM", &problem.to_string());
         }
         text
     }

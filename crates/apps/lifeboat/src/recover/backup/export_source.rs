@@ -1,7 +1,7 @@
 //! Translates the backup flags of `recover plan` into those of `export`.
 
-use super::{BackupArgs, BackupLocation, BackupSource};
-use crate::{backups::place, context::block_on, loss::on_loss, report::Failure};
+use super::{BackupLocation, BackupSelector, BackupSource};
+use crate::{context::block_on, loss::on_loss, report::Failure};
 use advice::OnLoss;
 use history::HistoryError;
 use hosts::{
@@ -19,7 +19,7 @@ fn refuse_outage(source: BackupSource) -> Result<BackupSource, Failure> {
     }
 }
 
-impl BackupArgs {
+impl BackupSelector {
     /// Finds the backup. Unless its members are needed, a failure is only a warning, because the
     /// procedure may be meant for another machine, and its export fails before anything is stopped.
     pub(in crate::recover) fn find_for_export(
@@ -27,15 +27,15 @@ impl BackupArgs {
         cluster: Option<ClusterName>,
         needs_members: bool,
     ) -> Result<Option<BackupSource>, Failure> {
-        let is_given = self.is_named() || self.repository.is_given();
-        let is_unused = self.rescue.is_requested() && !(needs_members && is_given);
+        let is_given = self.is_named() || self.context.has_repository();
+        let is_unused = self.flags.rescue.is_requested() && !(needs_members && is_given);
         if is_unused || self.find_foreign_directory().is_some() {
             return Ok(None);
         }
         let spec = ClusterSpec { cluster: cluster.unwrap_or_default(), ..ClusterSpec::default() };
         match self.find_backup(&spec).and_then(refuse_outage) {
             Err(failure) if !needs_members => {
-                warning!("check the procedure's first command: {}", failure.error);
+                warning!("check the procedure's first command: {failure}");
                 Ok(None)
             }
             Err(failure) => Err(failure),
@@ -52,7 +52,7 @@ impl BackupArgs {
 
     /// `export` also reads a directory of another tool's backups, such as OpenShift's.
     fn find_foreign_directory(&self) -> Option<&Path> {
-        let dir = Path::new(self.backup.as_ref()?);
+        let dir = Path::new(self.flags.backup.as_ref()?);
         (dir.is_dir() && ::backup::import::find_backup_file(dir).is_ok()).then_some(dir)
     }
 
@@ -62,12 +62,12 @@ impl BackupArgs {
         cluster: Option<ClusterName>,
     ) -> ExportSource {
         // A relative time would mean another point when the export is run.
-        let at = self.at.as_ref().map(|at| match at.text.starts_with("time:") {
+        let at = self.flags.at.as_ref().map(|at| match at.text.starts_with("time:") {
             true => at.point.to_string(),
             false => at.text.clone(),
         });
-        let (at, bump) = (flag("at", at), flag("bump-revision", self.bump_revision.as_ref()));
-        if let Some((member, flags)) = self.rescue.to_export_flags() {
+        let (at, bump) = (flag("at", at), flag("bump-revision", self.flags.bump_revision.as_ref()));
+        if let Some((member, flags)) = self.flags.rescue.to_export_flags() {
             let flags = [flags, at, bump].concat().trim().to_owned();
             return ExportSource { flags, member: Some(member), ..ExportSource::default() };
         }
@@ -76,24 +76,27 @@ impl BackupArgs {
             None => self.locate_backup(&ClusterSpec::default()),
         };
         let point = found.and_then(|found| found.point.in_repository());
-        let lacks_key = self.identities.identities.is_empty()
+        let lacks_key = !self.context.keys.files.has_flag()
             && point.is_some_and(|point| point.check_decryptable().is_err());
         let cluster = (found.and_then(|found| found.chosen.cluster.clone()))
-            .or(self.backup_cluster.as_ref().map(ToString::to_string))
+            .or(self.flags.backup_cluster.as_ref().map(ToString::to_string))
             .or(cluster.map(|name| name.to_string()));
         let cluster = flag("cluster", cluster);
-        let config = path_flag("config", &self.repository.config);
+        let config = path_flag(
+            "config",
+            self.context.config.file().filter(|_| self.context.config.has_flag()),
+        );
         // A URL that was rejected may contain credentials.
         let (file, place) = match location {
             BackupLocation::File(file) => {
-                let skip = if self.skip_hash_check { " --skip-hash-check" } else { "" };
+                let skip = if self.flags.skip_hash_check { " --skip-hash-check" } else { "" };
                 (Some(quote(&file.to_string_lossy())), skip.to_owned())
             }
-            BackupLocation::Repo(repo) if place(&repo).is_ok() => {
+            BackupLocation::Repo(repo) if self.context.repository_at(&repo).is_ok() => {
                 (None, flag("repo", [repo]) + &cluster)
             }
-            BackupLocation::Configured if self.repository.place().is_ok() => {
-                (None, config + &flag("repo", &self.repository.repo) + &cluster)
+            BackupLocation::Configured if self.context.repository().is_ok() => {
+                (None, config + &flag("repo", self.context.repos.flags()) + &cluster)
             }
             _ => (None, format!("--repo REPOSITORY{cluster}")),
         };
@@ -102,12 +105,12 @@ impl BackupArgs {
             at,
             bump,
             if on_loss() == OnLoss::Accept { " --accept-loss" } else { "" }.to_owned(),
-            path_flag("identity", &self.identities.identities),
+            path_flag("identity", self.context.keys.files.flags()),
             flag("identity", lacks_key.then_some("KEY_FILE")),
-            if self.identities.allow_unauthenticated { " --allow-unauthenticated" } else { "" }
+            if self.context.keys.allows_unauthenticated { " --allow-unauthenticated" } else { "" }
                 .to_owned(),
-            path_flag("passphrase-file", &self.identities.passphrase_file),
-            path_flag("encryption-config", &self.encryption.encryption_config),
+            path_flag("passphrase-file", self.context.keys.passphrase_file.flags()),
+            path_flag("encryption-config", &self.flags.encryption.encryption_config),
         ];
         let has_files = point.is_some_and(|point| point.chosen.backup.manifest.include.is_some());
         ExportSource { file, flags: flags.concat().trim().to_owned(), has_files, member: None }

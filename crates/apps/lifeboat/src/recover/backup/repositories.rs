@@ -1,18 +1,13 @@
 //! Selects the repository with the most data, if the config file gives the cluster several.
 
-use super::{BackupArgs, BackupLocation};
-use crate::{
-    backups::{RepositoryArgs, place, setting},
-    context::block_on,
-    report::Failure,
-    source_args::find_elsewhere,
-};
+use super::{BackupLocation, BackupSelector};
+use crate::{context::block_on, report::Failure, source_args::find_elsewhere};
 use hosts::spec::ClusterSpec;
 use recover::{RecoveryPlan, select_cluster};
 use source::Elsewhere;
 use stores::Store;
 
-impl BackupArgs {
+impl BackupSelector {
     pub(super) fn choose_repository(&mut self, spec: &ClusterSpec) -> Result<(), Failure> {
         let elsewhere = self.list_repositories(spec);
         let [(first, _), _, ..] = &elsewhere.repositories[..] else { return Ok(()) };
@@ -40,26 +35,26 @@ impl BackupArgs {
     }
 
     fn list_repositories(&self, spec: &ClusterSpec) -> Elsewhere {
-        let named = select_cluster(self.backup_cluster.as_ref(), spec, &[]).ok().flatten();
+        let named = select_cluster(self.flags.backup_cluster.as_ref(), spec, &[]).ok().flatten();
         let cluster = named.or_else(|| spec.cluster.parse().ok());
-        find_elsewhere(self.repository.config.as_deref(), cluster.as_ref())
+        find_elsewhere(&self.context.with_cluster(cluster.as_ref()))
     }
 
     fn names_no_repository(&self, spec: &ClusterSpec) -> bool {
         self.locate_backup(spec) == BackupLocation::Configured
-            && setting(self.repository.repo.as_deref(), "LIFEBOAT_REPO").is_none()
+            && self.context.repos.first().is_none()
     }
 
     fn open_store(&self, spec: &ClusterSpec) -> Result<Store, Failure> {
         Ok(match self.locate_backup(spec) {
-            BackupLocation::Repo(repo) => place(&repo)?.store,
-            _ => self.repository.place()?.store,
+            BackupLocation::Repo(repo) => self.context.repository_at(&repo)?.store,
+            _ => self.context.repository()?.store,
         })
     }
 
     fn use_repository(&mut self, name: String) {
-        self.repository = RepositoryArgs { repo: Some(name), ..self.repository.clone() };
-        self.backup = None;
+        self.context = self.context.with_repo(Some(name));
+        self.flags.backup = None;
         self.is_repo_chosen = true;
     }
 }

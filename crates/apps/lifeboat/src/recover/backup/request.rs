@@ -1,8 +1,7 @@
 //! Records what a run was asked to restore, and checks that a resuming command asks for the same.
 
-use super::{BackupArgs, BackupLocation};
+use super::{BackupLocation, BackupSelector};
 use crate::{
-    backups::{find_settings_file, setting},
     recover::next_commands::NextCommands,
     report::{Exit, Failure},
     source_args::PointArg,
@@ -19,25 +18,25 @@ impl PointArg {
     }
 }
 
-impl BackupArgs {
+impl BackupSelector {
     /// Describes the point and the repository as the flags, variables and cluster file specify them.
     pub(super) fn to_request(&self, spec: &ClusterSpec) -> RecoveryRequest {
         let (repo, config) = match self.locate_backup(spec) {
             BackupLocation::File(_) => (None, None),
             BackupLocation::Repo(repo) => (Some(repo), None),
             BackupLocation::Configured => {
-                let config = find_settings_file(self.repository.config.as_deref());
-                (setting(self.repository.repo.as_deref(), "LIFEBOAT_REPO"), config)
+                let config = self.context.config.file().map(Into::into);
+                (self.context.repos.first().cloned(), config)
             }
         };
-        if self.rescue.is_requested() {
+        if self.flags.rescue.is_requested() {
             // The repository is optional here, so its URL may be an invalid one with credentials.
-            let at = self.at.as_ref().and_then(PointArg::to_requested);
+            let at = self.flags.at.as_ref().and_then(PointArg::to_requested);
             return RecoveryRequest { at, ..RecoveryRequest::default() };
         }
         let has_repository = repo.is_some() || config.is_some();
         let of_spec = || spec.backup.as_ref().filter(|_| has_repository)?.at.as_ref()?.parse().ok();
-        let at = self.at.clone().or_else(of_spec).and_then(|at| at.to_requested());
+        let at = self.flags.at.clone().or_else(of_spec).and_then(|at| at.to_requested());
         RecoveryRequest { at, repo, config, is_repo_chosen: self.is_repo_chosen }
     }
 
@@ -58,17 +57,18 @@ impl BackupArgs {
                 ),
             ))
         };
-        if let Some((new, old)) = self.backup_cluster.as_ref().zip(plan.backup.cluster.as_ref())
+        if let Some((new, old)) =
+            self.flags.backup_cluster.as_ref().zip(plan.backup.cluster.as_ref())
             && new.as_str() != old
         {
             return refuse("--backup-cluster", old, new.as_str());
         }
-        if let Some(new) = &self.bump_revision
+        if let Some(new) = &self.flags.bump_revision
             && self.bump_margin()? != plan.bump.margin
         {
             return refuse("--bump-revision", &plan.bump.margin.to_string(), new);
         }
-        let Some(at) = &self.at else { return Ok(()) };
+        let Some(at) = &self.flags.at else { return Ok(()) };
         let pinned = plan.pinned_point();
         match plan.match_point(at.to_requested().as_ref()) {
             PointMatch::Same if pinned == at.text => {}

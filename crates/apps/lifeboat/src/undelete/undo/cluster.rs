@@ -1,6 +1,6 @@
 //! The running cluster that history is compared with.
 
-use crate::report::Failure;
+use crate::{context::CommandContext, report::Failure};
 use inspect::View;
 use std::path::Path;
 use undelete::LiveRevision;
@@ -13,8 +13,13 @@ pub(super) struct Cluster {
 
 #[cfg(feature = "operator")]
 impl Cluster {
-    pub(super) async fn reach(file: Option<&Path>, context: Option<&str>) -> Result<Self, Failure> {
-        let admin = file.is_none().then(crate::undelete::api::find_admin_kubeconfig).flatten();
+    pub(super) async fn reach(
+        command: &CommandContext,
+        file: Option<&Path>,
+        context: Option<&str>,
+    ) -> Result<Self, Failure> {
+        let admin =
+            file.is_none().then(|| crate::undelete::api::find_admin_kubeconfig(command)).flatten();
         let client = undelete::api::Client::new(file.or(admin.as_deref()), context).await?;
         let revision = undelete::api::read_revision(&client).await?;
         Ok(Self { client, revision })
@@ -28,7 +33,11 @@ impl Cluster {
 
 #[cfg(not(feature = "operator"))]
 impl Cluster {
-    pub(super) async fn reach(_: Option<&Path>, _: Option<&str>) -> Result<Self, Failure> {
+    pub(super) async fn reach(
+        _: &CommandContext,
+        _: Option<&Path>,
+        _: Option<&str>,
+    ) -> Result<Self, Failure> {
         Err(lack_client())
     }
 

@@ -177,7 +177,7 @@ fn render_stats(point: &RepositoryPoint) -> Markup {
     let origin =
         if chosen.replays_changes() { "From a backup and history" } else { "From a backup" };
     let keys = point.keys.unwrap_or(manifest.etcd.live_keys);
-    let stored = format!("{} stored", humanize_bytes(chosen.backup.stored_bytes()));
+    let stored = format!("{} stored", humanize_bytes(chosen.backup.manifest.stored_bytes()));
     let keys_note = if point.keys.is_some() { "At this point" } else { "In the backup" };
     let version = point.etcd_version.as_deref().unwrap_or("Unknown");
     html! {

@@ -1,0 +1,105 @@
+//! The backups that a command names, for the commands that work on whole backups.
+
+use crate::report::Failure;
+use codec::Identities;
+use history::{HistoryAccess, RestorePoint};
+use jiff::Timestamp;
+use repository::{BackupId, ClusterName, Repository, keep::PinName, listing::Target};
+use std::fmt;
+use units::{InvalidPoint, Revision};
+
+#[derive(Debug, clap::Args)]
+#[group(id = "backups", multiple = false)]
+pub(super) struct BackupNames {
+    /// Backup name or a prefix of it, a pin, a mark, latest, revision:N or time:TIME
+    #[arg(value_name = "BACKUP", value_parser = parse_name)]
+    operands: Vec<RestorePoint>,
+
+    /// Same as BACKUP
+    #[arg(long, value_name = "BACKUP", value_parser = parse_name)]
+    at: Option<RestorePoint>,
+}
+
+fn parse_name(text: &str) -> Result<RestorePoint, InvalidPoint> {
+    match text.parse()? {
+        mark @ RestorePoint::Mark(_) => Ok(mark),
+        _ => text.parse::<Target>().map(RestorePoint::from),
+    }
+}
+
+/// Limits the operand to one backup.
+pub(super) fn only_one(operand: clap::Arg) -> clap::Arg {
+    operand.action(clap::ArgAction::Set).num_args(1)
+}
+
+/// The named backups of one cluster. A mark selects the backup that its restore starts from.
+pub(super) struct NamedBackups {
+    /// One for each name, in the same order.
+    pub(super) targets: Vec<Target>,
+    /// The marks that need history besides their backup.
+    pub(super) later_marks: Vec<LaterMark>,
+}
+
+pub(super) struct LaterMark {
+    name: PinName,
+    revision: Revision,
+    base: BackupId,
+}
+
+impl fmt::Display for LaterMark {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { name, revision, base } = self;
+        write!(f, "mark {name} consists of backup {base} and the history up to revision {revision}")
+    }
+}
+
+impl BackupNames {
+    pub(super) fn points(&self) -> &[RestorePoint] {
+        if self.operands.is_empty() { self.at.as_slice() } else { &self.operands }
+    }
+
+    /// Warns about each `time:` in the future.
+    pub(super) fn warn_of_future(&self) {
+        for target in self.points().iter().filter_map(RestorePoint::as_target) {
+            if let Target::Time(time) = target
+                && let Some(warning) = units::describe_future_time(time, Timestamp::now())
+            {
+                warning!("{warning}");
+            }
+        }
+    }
+
+    pub(super) async fn resolve(
+        &self,
+        repository: &Repository,
+        cluster: &ClusterName,
+    ) -> Result<NamedBackups, Failure> {
+        let access = HistoryAccess {
+            repository: repository.clone(),
+            cluster: cluster.clone(),
+            identities: Identities::none(),
+            spool_dir: std::env::temp_dir(),
+        };
+        let mut named = NamedBackups { targets: Vec::new(), later_marks: Vec::new() };
+        for point in self.points() {
+            let point = access.resolve_name(point).await?;
+            let RestorePoint::Mark(name) = &point else {
+                named.targets.extend(point.as_target());
+                continue;
+            };
+            if access.find_mark(&name.to_string()).await.is_none() {
+                // The command reports it like any missing name, unless another cluster has it.
+                named.targets.push(Target::Name(point.to_string()));
+                continue;
+            }
+            let chosen = access.choose_point(&point, Timestamp::now(), &|_| {}).await?;
+            let base = chosen.backup.id();
+            named.targets.push(Target::Name(base.to_string()));
+            if chosen.replays_changes() {
+                let revision = chosen.revision();
+                named.later_marks.push(LaterMark { name: name.clone(), revision, base });
+            }
+        }
+        Ok(named)
+    }
+}

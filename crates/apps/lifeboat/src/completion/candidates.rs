@@ -1,0 +1,121 @@
+//! The names in the repository that a half-typed command line selects.
+
+use crate::{
+    cli::Cli,
+    context::{CommandContext, CommandLine, Variables, connection::ConnectionArgs},
+    report::Failure,
+};
+use clap::FromArgMatches;
+use clap_complete::CompletionCandidate;
+use repository::{ClusterName, Repository};
+use std::{sync::mpsc, time::Duration};
+
+/// The shell does not respond while it waits.
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// What an argument names.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Kind {
+    Repository,
+    Cluster,
+    Backup,
+    Pin,
+}
+
+pub(super) struct Candidates {
+    context: Option<CommandContext>,
+}
+
+impl Candidates {
+    pub(super) fn of_process(variables: Variables) -> Self {
+        // Only bash has this, and its list of words is also split at `:` and `=`.
+        let line = variables.text("COMP_LINE");
+        let words = line.as_deref().and_then(shlex::split).unwrap_or_else(|| {
+            let words = std::env::args_os().skip_while(|word| word != "--").skip(1);
+            words.map(|word| word.to_string_lossy().into_owned()).collect()
+        });
+        Self { context: resolve_context(words, variables) }
+    }
+
+    /// A repository that fails or is slow has no candidates.
+    pub(super) fn list(&self, kind: Kind, typed: &str) -> Vec<CompletionCandidate> {
+        let Some(context) = self.context.clone() else { return Vec::new() };
+        let (sender, receiver) = mpsc::channel();
+        // A thread, because reading a file can block too.
+        std::thread::spawn(move || sender.send(runtime::block_on(list_names(&context, kind))));
+        let names = receiver.recv_timeout(TIMEOUT).ok().and_then(Result::ok).unwrap_or_default();
+        let matching = names.into_iter().filter(|name| name.starts_with(typed));
+        matching.map(CompletionCandidate::new).collect()
+    }
+}
+
+/// Keeps the subcommand, and the flags that select a repository or a cluster. The rest of
+/// the line may not be valid yet.
+fn resolve_context(words: Vec<String>, variables: Variables) -> Option<CommandContext> {
+    let mut commands = Cli::build_commands().ignore_errors(true);
+    let mut command = &commands;
+    let mut kept = vec!["lifeboat".to_owned()];
+    let mut words = words.into_iter().skip(1);
+    while let Some(word) = words.next() {
+        if let Some(below) = command.find_subcommand(&word) {
+            command = below;
+            kept.push(word);
+            continue;
+        }
+        let (flag, value) = word.split_once('=').unwrap_or((&word, ""));
+        if !["--repo", "--backup", "--config", "--cluster"].contains(&flag) {
+            continue;
+        }
+        let value = if value.is_empty() { words.next().unwrap_or_default() } else { value.into() };
+        // `recover` also takes a repository with --backup.
+        let flag = if flag == "--backup" { "--repo" } else { flag };
+        if !value.is_empty() {
+            kept.push(format!("{flag}={}", expand_home(&value)));
+        }
+    }
+    let matches = commands.try_get_matches_from_mut(kept).ok()?;
+    let connection = ConnectionArgs::from_arg_matches(&matches).ok()?;
+    let line = CommandLine::of(&commands, &matches);
+    CommandContext::resolve(&line, connection, variables).ok()
+}
+
+/// A shell passes the words as they are typed.
+fn expand_home(word: &str) -> String {
+    match word.strip_prefix("~/").zip(std::env::home_dir()) {
+        Some((rest, home)) => home.join(rest).display().to_string(),
+        None => word.to_owned(),
+    }
+}
+
+async fn list_names(context: &CommandContext, kind: Kind) -> Result<Vec<String>, Failure> {
+    if kind == Kind::Repository {
+        let config = context.config.usable_settings().or_else(|| context.config.host_settings());
+        let sections = config.into_iter().flat_map(|config| &config.repositories);
+        return Ok(sections.map(|section| section.name.clone()).collect());
+    }
+    // Listing needs no key.
+    let repository = Repository::open(context.repository()?.store).await?;
+    if kind == Kind::Cluster {
+        return Ok(repository.clusters().await?.iter().map(ToString::to_string).collect());
+    }
+    let cluster = context.select_cluster(&repository).await?;
+    let pins = repository.read_pins(&cluster).await?.pins;
+    let pins = pins.iter().map(|(name, _)| name.to_string());
+    if kind == Kind::Pin {
+        return Ok(pins.collect());
+    }
+    let mut names = vec!["latest".to_owned()];
+    names.extend(pins);
+    names.extend(list_marks_and_backups(&repository, &cluster).await?);
+    Ok(names)
+}
+
+async fn list_marks_and_backups(
+    repository: &Repository,
+    cluster: &ClusterName,
+) -> Result<Vec<String>, Failure> {
+    let (marks, listing) =
+        futures::try_join!(repository.list_marks(cluster), repository.backups_by_index(cluster))?;
+    let backups = listing.backups.iter().map(|backup| backup.id().to_short());
+    Ok(marks.iter().map(ToString::to_string).chain(backups).collect())
+}
