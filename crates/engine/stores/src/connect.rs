@@ -4,13 +4,15 @@
 //! profiles; a role by web identity (IRSA, workload identity); the metadata of the machine or container.
 //! They are [reloaded](cache) while the store is open.
 //! Variables of the AWS SDKs for the endpoint (`AWS_ENDPOINT_URL_S3`, `AWS_ENDPOINT_URL`), and
-//! `STORAGE_EMULATOR_HOST` of Google's, are heeded too.
+//! `STORAGE_EMULATOR_HOST` of Google's, are heeded too, and after them the [AWS profile](crate::aws_profile).
 //!
 //! Without [`AmbientAccess::Credentials`], no chain is built, and the signing library has no access
 //! to files or identity variables. OpenDAL's own chains are never used.
 
 mod aws_credentials;
-mod aws_profile;
+mod aws_sts;
+#[cfg(test)]
+mod aws_tests;
 mod azblob;
 mod cache;
 mod configured;
@@ -25,6 +27,7 @@ mod signing;
 
 use super::{
     AmbientAccess, CredentialFiles, Credentials, GoogleKey, StoreError,
+    aws_profile::{AwsVariables, read_profile_options},
     client::{Uploads, build_transport},
     contact::{FIRST_CONTACT, StoreContact},
     destinations::BlockedHosts,
@@ -117,6 +120,7 @@ pub(super) fn connect_to_bucket(
         }
         AmbientAccess::Nothing => (Context::new(), BlockedHosts::METADATA),
     };
+    let location = &add_profile_options(location, options, &environment)?;
     let endpoint = choose_endpoint(location, &environment)?;
     let files = options.credential_files.as_ref();
     let parts = OperatorParts {
@@ -252,6 +256,21 @@ fn build_operators(parts: &OperatorParts<'_>) -> Result<Operators, StoreError> {
     }
 }
 
+fn add_profile_options(
+    location: &BucketLocation,
+    options: &StoreOptions,
+    environment: &Context,
+) -> Result<BucketLocation, StoreError> {
+    let mut completed = location.clone();
+    if options.ambient == AmbientAccess::Credentials {
+        let has_credentials = options.credentials.is_some() || options.credential_files.is_some();
+        let lookup = variables_of(environment);
+        let added = read_profile_options(location, has_credentials, AwsVariables(&lookup))?;
+        completed.settings.extend(added);
+    }
+    Ok(completed)
+}
+
 /// Where requests go, if not to the provider's own place.
 fn choose_endpoint(
     location: &BucketLocation,
@@ -260,28 +279,35 @@ fn choose_endpoint(
     if let Some(endpoint) = location.setting("endpoint") {
         return Ok(Some(endpoint.trim_end_matches('/').to_owned()));
     }
-    let names: &[&str] = match location.kind {
-        BucketKind::S3 => &["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"],
-        BucketKind::Gcs => &["STORAGE_EMULATOR_HOST"],
-        BucketKind::Azblob | BucketKind::Oss => &[],
+    let variable = match location.kind {
+        BucketKind::S3 => AwsVariables(&variables_of(environment)).endpoint("s3"),
+        BucketKind::Gcs => {
+            let name = "STORAGE_EMULATOR_HOST";
+            read_variable(environment, name).map(|value| (name.to_owned(), value))
+        }
+        BucketKind::Azblob | BucketKind::Oss => None,
     };
-    let Some((name, value)) =
-        names.iter().find_map(|name| Some((*name, read_variable(environment, name)?)))
-    else {
-        return Ok(None);
-    };
+    let Some((name, value)) = variable else { return Ok(None) };
     // The emulator's variable is often without a scheme, and never with TLS then.
     let value = match value.contains("://") || location.kind != BucketKind::Gcs {
         true => value,
         false => format!("http://{value}"),
     };
-    location.check_endpoint(name, &value)?;
+    location.check_endpoint(&name, &value)?;
     Ok(Some(value.trim_end_matches('/').to_owned()))
 }
 
 fn location_variables() -> StaticEnv {
     let read = |name: &str| Some((name.to_owned(), env::var(name).ok()?));
     StaticEnv { home_dir: None, envs: IDENTITY_NEUTRAL.into_iter().filter_map(read).collect() }
+}
+
+/// Looks up variables. A home directory is also found if `HOME` is not set.
+fn variables_of(environment: &Context) -> impl Fn(&str) -> Option<String> + Sync {
+    move |name| match name {
+        "HOME" => environment.home_dir().map(|home| home.display().to_string()),
+        name => environment.env_var(name),
+    }
 }
 
 fn read_variable(environment: &Context, name: &str) -> Option<String> {

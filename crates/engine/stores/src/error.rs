@@ -120,6 +120,14 @@ pub enum StoreError {
     /// An option of the store cannot be understood.
     #[error("option {option:?} of store {url}: {reason}")]
     BadOption { url: String, option: String, reason: String },
+    /// The AWS files, which may have the store's region or endpoint, are invalid.
+    #[error("cannot open store {url}: {reason}")]
+    BadProfile { url: String, reason: String },
+    /// The store may be at Amazon or at the profile's endpoint.
+    #[error(
+        "store {url} is ambiguous: AWS profile {profile:?} has an endpoint_url, but the region and the credentials are not from that profile"
+    )]
+    AmbiguousEndpoint { url: String, profile: String },
 }
 
 impl StoreError {
@@ -173,7 +181,10 @@ impl Explain for StoreError {
                 FailureKind::StoreDenied
             }
             Self::NoSpace { .. } => FailureKind::StoreFull,
-            Self::BadOption { .. } | Self::BadUrl { .. } => FailureKind::Settings,
+            Self::BadOption { .. }
+            | Self::BadUrl { .. }
+            | Self::BadProfile { .. }
+            | Self::AmbiguousEndpoint { .. } => FailureKind::Settings,
             _ => FailureKind::Store,
         }
     }
@@ -244,6 +255,13 @@ impl Explain for StoreError {
                 advise!("specify the full URL" => StoreUrl)
             }
             Self::BadOption { .. } => advise!("correct or omit the option"),
+            Self::BadProfile { .. } => {
+                advise!("correct the AWS file (docs/backup/storage-backends.md#aws-profiles)")
+            }
+            Self::AmbiguousEndpoint { .. } => advise!(
+                "to use the profile's server, set the store's `endpoint` option; to use Amazon S3, \
+                 set AWS_IGNORE_CONFIGURED_ENDPOINT_URLS=true"
+            ),
         }
     }
 }

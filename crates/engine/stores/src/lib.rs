@@ -15,6 +15,8 @@ use std::{fmt, path::Path, sync::Arc};
 
 #[cfg(feature = "buckets")]
 mod answer;
+mod aws_file;
+mod aws_profile;
 #[cfg(feature = "buckets")]
 mod client;
 #[cfg(feature = "buckets")]
@@ -37,6 +39,8 @@ mod remote;
 pub mod testing;
 mod variables;
 
+pub use aws_file::{AwsFile, AwsFileError, AwsSection};
+pub use aws_profile::{Variables, ignores_aws_endpoints, options_from_profile};
 pub use contact::{WaitingForStore, WhileWaiting};
 pub use credential_files::CredentialFiles;
 pub use error::{ErrorSource, StoreError, StoreOperation, StoreRequest};
@@ -44,7 +48,8 @@ pub use google_key::GoogleKey;
 pub use options::{AmbientAccess, Credentials, StoreOptions, directory_of};
 pub use userfile::Secret;
 pub use variables::{
-    credential_variables, identity_variables, portable_credential_variables, redirecting_variables,
+    credential_variables, find_redirecting_variable, identity_variables,
+    portable_credential_variables,
 };
 
 /// How many small objects are worth reading at once: it hides a store's answering time, and no store minds.

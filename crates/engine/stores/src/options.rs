@@ -8,12 +8,12 @@
 //!
 //! | setting | stores | meaning |
 //! | --- | --- | --- |
-//! | `endpoint` | all but file | where requests go; `http://` must be written out. Default: the provider's own |
+//! | `endpoint` | all but file | where requests go; `http://` must be written out. Default: of s3 the variables' or the AWS profile's, else the provider's own |
 //! | `ca` | all but file | PEM file of one more trusted authority |
 //! | `timeout` | all but file | seconds until a silent store counts as gone; default 60 |
 //! | `retries` | all but file | how often a request is tried again; default 5, and no longer than 10 s in a store that never answered |
 //! | `anonymous` | all but file | `true`: requests are not signed |
-//! | `region` | s3 | default: `AWS_REGION`, `AWS_DEFAULT_REGION`, at an endpoint of one's own `us-east-1` |
+//! | `region` | s3 | default: `AWS_REGION`, `AWS_DEFAULT_REGION`, the AWS profile's, at an endpoint of one's own `us-east-1` |
 //! | `region` | oss | default: the one in the endpoint's name |
 //! | `path-style` | s3, oss | `true`: the bucket stands in the path. Default at an endpoint of one's own |
 //! | `sse` | s3, oss | encryption at rest: `aes256`, `kms`, or `customer` with a key of one's own (s3) |
@@ -176,7 +176,7 @@ pub(super) struct BucketLocation {
     pub(super) bucket: String,
     /// Without slashes around it; may be empty.
     pub(super) prefix: String,
-    settings: BTreeMap<String, String>,
+    pub(super) settings: BTreeMap<String, String>,
 }
 
 impl StoreLocation {
@@ -327,23 +327,23 @@ impl BucketLocation {
         Ok(())
     }
 
-    /// An endpoint is a plain `http://` or `https://` URL, so that who sends in the clear has said so.
     pub(super) fn check_endpoint(&self, name: &str, endpoint: &str) -> Result<(), StoreError> {
-        let url = url::Url::parse(endpoint).ok();
-        let url = url.filter(|url| matches!(url.scheme(), "http" | "https") && url.has_host());
-        let Some(url) = url else {
-            return Err(
-                self.bad_setting(name, "must start with https:// or http:// and include a host")
-            );
-        };
-        if !url.username().is_empty() || url.password().is_some() {
-            return Err(self.bad_setting(name, "must not contain credentials"));
-        }
-        match url.query().is_some() || url.fragment().is_some() {
-            true => Err(self.bad_setting(name, "must not contain a query or a fragment")),
-            false => Ok(()),
-        }
+        find_endpoint_defect(endpoint).map_or(Ok(()), |defect| Err(self.bad_setting(name, defect)))
     }
+}
+
+/// An endpoint is a plain `http://` or `https://` URL, so that who sends in the clear has said so.
+pub(super) fn find_endpoint_defect(endpoint: &str) -> Option<&'static str> {
+    let url = url::Url::parse(endpoint).ok();
+    let url = url.filter(|url| matches!(url.scheme(), "http" | "https") && url.has_host());
+    let Some(url) = url else {
+        return Some("must start with https:// or http:// and include a host");
+    };
+    if !url.username().is_empty() || url.password().is_some() {
+        return Some("must not contain credentials");
+    }
+    let has_suffix = url.query().is_some() || url.fragment().is_some();
+    has_suffix.then_some("must not contain a query or a fragment")
 }
 
 /// The complaint about a URL, of which only what cannot be secret is repeated.

@@ -1,6 +1,10 @@
 //! The environment variables that configure access to each kind of store.
 
-use crate::options::{BucketKind, BucketLocation, StoreLocation, StoreOptions};
+use crate::{
+    options::{BucketKind, BucketLocation, StoreLocation, StoreOptions},
+    options_from_profile,
+};
+use std::collections::BTreeMap;
 
 /// The variables of one provider.
 struct ProviderVariables {
@@ -33,7 +37,9 @@ const S3: ProviderVariables = ProviderVariables {
         "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE",
         "AWS_EC2_METADATA_SERVICE_ENDPOINT",
         "AWS_ENDPOINT_URL_S3",
+        "AWS_ENDPOINT_URL_STS",
         "AWS_ENDPOINT_URL",
+        "AWS_IGNORE_CONFIGURED_ENDPOINT_URLS",
     ],
 };
 
@@ -84,11 +90,13 @@ const OSS: ProviderVariables = ProviderVariables {
 };
 
 /// Variables that locate a store or a token service, and so work with anyone's credentials.
-pub(crate) const IDENTITY_NEUTRAL: [&str; 19] = [
+pub(crate) const IDENTITY_NEUTRAL: [&str; 21] = [
     "AWS_REGION",
     "AWS_DEFAULT_REGION",
     "AWS_ENDPOINT_URL",
     "AWS_ENDPOINT_URL_S3",
+    "AWS_ENDPOINT_URL_STS",
+    "AWS_IGNORE_CONFIGURED_ENDPOINT_URLS",
     "AWS_EC2_METADATA_DISABLED",
     "AWS_EC2_METADATA_SERVICE_ENDPOINT",
     "AWS_ROLE_SESSION_NAME",
@@ -128,17 +136,37 @@ pub fn identity_variables() -> [Vec<&'static str>; 4] {
     })
 }
 
-/// Returns the variables that decide which server receives the requests for `url`. There are none
-/// if the URL specifies the server.
-pub fn redirecting_variables(url: &str) -> &'static [&'static str] {
-    let Some(location) = parse_bucket(url) else { return &[] };
-    match location.kind {
+/// Returns a variable among `added` that changes which server receives the requests for `url`,
+/// compared with the environment of this process.
+pub fn find_redirecting_variable(
+    url: &str,
+    added: &BTreeMap<String, String>,
+) -> Option<&'static str> {
+    let location = parse_bucket(url)?;
+    let names: &[&str] = match location.kind {
         _ if location.setting("endpoint").is_some() => &[],
+        BucketKind::S3 if changes_profile_endpoint(url, added) => &[
+            "AWS_ENDPOINT_URL_S3",
+            "AWS_ENDPOINT_URL",
+            "AWS_IGNORE_CONFIGURED_ENDPOINT_URLS",
+            "AWS_PROFILE",
+            "AWS_CONFIG_FILE",
+            "AWS_SHARED_CREDENTIALS_FILE",
+        ],
         BucketKind::S3 => &["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"],
         BucketKind::Gcs => &["STORAGE_EMULATOR_HOST"],
         BucketKind::Azblob if location.setting("account").is_none() => &["AZURE_STORAGE_ACCOUNT"],
         BucketKind::Azblob | BucketKind::Oss => &[],
-    }
+    };
+    names.iter().copied().find(|name| added.contains_key(*name))
+}
+
+fn changes_profile_endpoint(url: &str, added: &BTreeMap<String, String>) -> bool {
+    let own = |name: &str| std::env::var(name).ok();
+    let combined = |name: &str| added.get(name).cloned().or_else(|| own(name));
+    let before = options_from_profile(url, false, &own);
+    let after = options_from_profile(url, false, &combined);
+    before.get("endpoint") != after.get("endpoint")
 }
 
 fn parse_bucket(url: &str) -> Option<BucketLocation> {
@@ -160,6 +188,22 @@ fn find_provider(url: &str) -> Option<&'static ProviderVariables> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn added_profile_redirects_only_if_it_has_an_endpoint() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("config");
+        let added = BTreeMap::from([("AWS_CONFIG_FILE".to_owned(), path.display().to_string())]);
+        for (url, setting, expected) in [
+            ("s3://b?profile=test", "endpoint_url=http://a", Some("AWS_CONFIG_FILE")),
+            ("s3://b?profile=test&endpoint=http://b", "endpoint_url=http://a", None),
+            ("s3://b?profile=test", "region=r", None),
+        ] {
+            std::fs::write(&path, format!("[profile test]\naws_access_key_id=a\n{setting}"))
+                .unwrap();
+            assert_eq!(find_redirecting_variable(url, &added), expected, "{url}: {setting}");
+        }
+    }
 
     #[test]
     fn a_store_has_only_the_variables_of_its_provider() {

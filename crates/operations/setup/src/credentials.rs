@@ -3,7 +3,10 @@
 //! Access keys go into files, because the daemon rereads those after a rotation. Other variables
 //! go into the unit's environment file.
 
-use crate::{Change, FileContent, SetupWarning, sheet::OPTION_VARIABLES};
+use crate::{
+    Change, FileContent, SetupWarning,
+    sheet::{OPTION_VARIABLES, options_from_profile},
+};
 use settings::{ENVIRONMENT_FILE, RepositorySettings, split_store_url};
 use std::{collections::BTreeMap, fs, os::unix::fs::MetadataExt, path::Path};
 
@@ -48,7 +51,13 @@ pub fn list_store_variables(
             configured.and_then(|it| userfile::read_text(it.credential_files.get(file)?).ok());
         variables.push((name, text.map(|text| text.trim().to_owned())));
     }
-    let (_, options) = split_store_url(url, &BTreeMap::new());
+    let (_, mut options) = split_store_url(url, &BTreeMap::new());
+    // That host has no copy of the AWS profile.
+    let own = |name: &str| std::env::var(name).ok();
+    options.extend(match configured {
+        Some(repository) => options_from_profile(repository, &own),
+        None => stores::options_from_profile(url, false, &own),
+    });
     let of_scheme =
         OPTION_VARIABLES.iter().filter(|(scheme, ..)| url.starts_with(&format!("{scheme}:")));
     variables.extend(of_scheme.map(|(_, option, names)| (names[0], options.get(*option).cloned())));
@@ -75,7 +84,7 @@ pub(crate) struct StoreCredentials {
 
 impl StoreCredentials {
     /// Reads the variables of the store at `url` from an environment.
-    pub(crate) fn read(url: &str, environment: impl Fn(&str) -> Option<String>) -> Self {
+    pub(crate) fn read(url: &str, environment: impl Fn(&str) -> Option<String> + Sync) -> Self {
         let names = stores::credential_variables(url);
         let value = |name: &str| environment(name).filter(|value| !value.is_empty());
         let mut variables: BTreeMap<_, _> =
@@ -91,10 +100,13 @@ impl StoreCredentials {
         if let Some(account) = value(KEY_VARIABLES[1][0]).filter(|_| url.starts_with("azblob")) {
             variables.insert(KEY_VARIABLES[1][0], account);
         }
+        // With keys of its own, the service needs the files only for a region or an endpoint.
+        let needs_files =
+            keys.is_empty() || !stores::options_from_profile(url, true, &value).is_empty();
         for (name, file) in HOME_FILES.into_iter().filter(|(name, _)| names.contains(name)) {
             let given = variables.get(name).and_then(|path| std::path::absolute(path).ok());
             let default = || Some(Path::new(&value("HOME")?).join(file));
-            let default = || default().filter(|path| keys.is_empty() && path.is_file());
+            let default = || default().filter(|path| needs_files && path.is_file());
             if let Some(path) = given.or_else(default) {
                 variables.insert(name, path.display().to_string());
             }
@@ -170,6 +182,20 @@ mod tests {
         assert_eq!(key_variables("s3://b").next(), Some(("access-key-id", "AWS_ACCESS_KEY_ID")));
         assert_eq!(key_variables("gcs://b").next(), None);
         assert!(read("/srv/backups", &variables).key_files(|_| true).is_empty());
+    }
+
+    #[test]
+    fn service_with_keys_gets_the_aws_config_only_if_it_locates_the_store() {
+        let home = tempfile::tempdir().unwrap();
+        fs::create_dir(home.path().join(".aws")).unwrap();
+        fs::write(home.path().join(".aws/config"), "[default]\nendpoint_url=http://a").unwrap();
+        let variables = [
+            ("HOME", home.path().to_str().unwrap()),
+            ("AWS_ACCESS_KEY_ID", "id"),
+            ("AWS_SECRET_ACCESS_KEY", "secret"),
+        ];
+        assert!(read("s3://b", &variables).variables.contains_key("AWS_CONFIG_FILE"));
+        assert!(read("s3://b?endpoint=http://b", &variables).variables.is_empty());
     }
 
     #[test]

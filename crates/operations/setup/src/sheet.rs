@@ -8,7 +8,7 @@
 
 mod location;
 
-pub(crate) use location::{OPTION_VARIABLES, configured_url};
+pub(crate) use location::{OPTION_VARIABLES, configured_url, options_from_profile};
 
 use crate::host::Manager;
 use hosts::{platform::is_recoverable, quote, quote_path};

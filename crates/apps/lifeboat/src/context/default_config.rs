@@ -173,7 +173,7 @@ fn read_service_variables(
 /// Variables apply to every store of the process, so they also reach the destination of `copy`.
 fn check_destination(url: &str, added: &BTreeMap<String, String>) -> Result<(), Failure> {
     let is_added = |name: &&str| added.contains_key(*name);
-    if let Some(name) = stores::redirecting_variables(url).iter().copied().find(is_added) {
+    if let Some(name) = stores::find_redirecting_variable(url, added) {
         return Err(Failure::new(
             Exit::Usage,
             format!("{name} in {ENVIRONMENT_FILE} would also apply to the destination of --to"),

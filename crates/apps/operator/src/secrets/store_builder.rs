@@ -11,7 +11,10 @@ use crate::{
 };
 use serde_json::Value;
 use std::collections::BTreeMap;
-use stores::{AmbientAccess, Credentials, GoogleKey, Secret, Store, StoreOptions, WhileWaiting};
+use stores::{
+    AmbientAccess, AwsFile, AwsSection, Credentials, GoogleKey, Secret, Store, StoreOptions,
+    WhileWaiting,
+};
 
 /// Keys of a Secret that can hold an access key id, or the name of a storage account.
 const ACCESS_KEY_ID: [&str; 6] = [
@@ -144,18 +147,18 @@ impl<'a> StoreBuilder<'a> {
     }
 
     fn add_access_key(&mut self, secret: &SecretContent) -> Result<(), Failure> {
-        let profile = AwsProfile(self.option("profile").unwrap_or("default").to_owned());
-        if let Some(config) = secret.text(&["config"])?
-            && let Some(region) = profile.get(&config, "region")
+        let profile = self.option("profile").unwrap_or("default").to_owned();
+        if let Some(config) = read_aws_profile(secret, "config", &profile)?
+            && let Some(region) = config.get("region")
         {
-            self.options.settings.entry("region".to_owned()).or_insert(region);
+            self.options.settings.entry("region".to_owned()).or_insert(region.to_owned());
         }
-        let [id, key, token] = match secret.text(&["credentials"])? {
-            Some(file) => {
+        let [id, key, token] = match read_aws_profile(secret, "credentials", &profile)? {
+            Some(section) => {
                 // The profile is applied here. The store reads no such file.
                 self.options.settings.remove("profile");
                 ["aws_access_key_id", "aws_secret_access_key", "aws_session_token"]
-                    .map(|key| profile.get(&file, key).filter(|value| !value.is_empty()))
+                    .map(|key| section.get(key).map(str::to_owned))
             }
             None => [
                 secret.text(&ACCESS_KEY_ID)?,
@@ -193,26 +196,22 @@ fn is_federated_with_google(json: &Value) -> bool {
     json["type"] == "external_account" && region.is_some_and(|region| region.chars().all(is_plain))
 }
 
-/// The name of a profile in the files of `~/.aws`.
-struct AwsProfile(String);
-
-impl AwsProfile {
-    /// The value of `key` below `[profile]`, or below `[profile NAME]` as in the file `config`.
-    fn get(&self, file: &str, key: &str) -> Option<String> {
-        let mut is_ours = false;
-        for line in file.lines().map(str::trim) {
-            if let Some(section) = line.strip_prefix('[').and_then(|line| line.strip_suffix(']')) {
-                let section = section.trim();
-                is_ours = section.strip_prefix("profile ").unwrap_or(section).trim() == self.0;
-            } else if let Some((found, value)) = line.split_once('=')
-                && is_ours
-                && found.trim() == key
-            {
-                return Some(value.trim().to_owned());
-            }
-        }
-        None
-    }
+/// Reads `[NAME]` or `[profile NAME]` from an AWS file in a Secret. Returns `None` if the Secret
+/// lacks the file, and an empty section if the file lacks the profile.
+fn read_aws_profile(
+    secret: &SecretContent,
+    key: &str,
+    name: &str,
+) -> Result<Option<AwsSection>, Failure> {
+    let Some(text) = secret.text(&[key])? else { return Ok(None) };
+    let file = AwsFile::parse(&text).map_err(|error| {
+        Failure::settings(
+            format!("cannot parse {key:?} in Secret {:?}: {error}", secret.name),
+            "correct that line; the syntax is that of the files in ~/.aws",
+        )
+    })?;
+    let section = file.section(name).or_else(|| file.section_of_kind("profile", name));
+    Ok(Some(section.cloned().unwrap_or_default()))
 }
 
 #[cfg(test)]
@@ -222,13 +221,18 @@ mod tests {
 
     #[test]
     fn a_profile_is_found_in_both_of_the_files_that_aws_has() {
-        let credentials = "[default]\naws_access_key_id = A\n\n[prod]\naws_access_key_id=B\n";
-        let config = "[default]\nregion = r1\n[profile prod]\nregion = r2\n";
-        let profile = |name: &str| AwsProfile(name.to_owned());
-        assert_eq!(profile("default").get(credentials, "aws_access_key_id").as_deref(), Some("A"));
-        assert_eq!(profile("prod").get(credentials, "aws_access_key_id").as_deref(), Some("B"));
-        assert_eq!(profile("prod").get(config, "region").as_deref(), Some("r2"));
-        assert_eq!(profile("other").get(config, "region"), None);
+        let credentials = "[default]\naws_access_key_id = A\n\n[prod] # new\nAWS_ACCESS_KEY_ID=B\n";
+        let config = "[default]\nregion = r1\n[profile prod]\nregion = r2\ns3 =\n  region = r3\n";
+        let data = [("credentials", credentials), ("config", config), ("broken", "[a]\nhunter2")];
+        let data = data.map(|(key, text)| (key.to_owned(), text.into())).into();
+        let secret = SecretContent { name: "s".to_owned(), data };
+        let read = |key, name| read_aws_profile(&secret, key, name).unwrap().unwrap();
+        assert_eq!(read("credentials", "default").get("aws_access_key_id"), Some("A"));
+        assert_eq!(read("credentials", "prod").get("aws_access_key_id"), Some("B"));
+        assert_eq!(read("config", "prod").get("region"), Some("r2"));
+        assert_eq!(read("config", "other").get("region"), None);
+        let error = format!("{:?}", read_aws_profile(&secret, "broken", "a").err().unwrap());
+        assert!(error.contains("line 2") && !error.contains("hunter2"), "{error}");
     }
 
     /// The ambient access of a store with this Secret, in the operator and in a pod.

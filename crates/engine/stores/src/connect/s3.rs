@@ -4,8 +4,9 @@ use super::{
     ClassOperators, OperatorParts, Operators,
     aws_credentials::build_cache,
     signing::{SigningTransport, StoreSigner},
+    variables_of,
 };
-use crate::{AmbientAccess, StoreError, options::BucketLocation};
+use crate::{AmbientAccess, StoreError, aws_profile::AwsVariables, options::BucketLocation};
 use http::{HeaderValue, request::Parts};
 use opendal::{HttpTransporter, Operator, services::S3};
 use reqsign_aws_v4::RequestSigner;
@@ -102,12 +103,12 @@ fn configure_bucket(
 fn choose_region(parts: &OperatorParts<'_>) -> Result<String, StoreError> {
     let reason = match parts.ambient {
         AmbientAccess::Nothing => "required, because AWS_REGION does not apply to this store",
-        _ => "required unless AWS_REGION is set",
+        AmbientAccess::Location => "required unless AWS_REGION is set",
+        AmbientAccess::Credentials => "required unless AWS_REGION or the AWS profile sets it",
     };
     let given = parts.location.setting("region").map(str::to_owned);
     given
-        .or_else(|| parts.variable("AWS_REGION"))
-        .or_else(|| parts.variable("AWS_DEFAULT_REGION"))
+        .or_else(|| AwsVariables(&variables_of(&parts.environment)).region())
         .or_else(|| parts.endpoint.map(|_| "us-east-1".to_owned()))
         .ok_or_else(|| parts.location.bad_setting("region", reason))
 }

@@ -1,5 +1,6 @@
 //! Where a repository is, in a form that works without this host's config file and environment.
 
+use crate::service::STATE_DIR;
 use settings::{RepositorySettings, split_store_url};
 use std::collections::BTreeMap;
 
@@ -32,7 +33,15 @@ impl Location {
         let (_, mut given) = split_store_url(&repository.url, &repository.options);
         let scheme = repository.url.split_once("://").map_or("", |(scheme, _)| scheme);
         let mut options = repository.options.clone();
+        let lookup = |name: &str| {
+            let home = (name == "HOME").then(|| STATE_DIR.to_owned());
+            environment.get(name).cloned().or(home)
+        };
+        options.extend(options_from_profile(repository, &lookup));
         for (of_scheme, option, names) in OPTION_VARIABLES {
+            if (of_scheme, option) == ("s3", "endpoint") && stores::ignores_aws_endpoints(&lookup) {
+                continue;
+            }
             if !of_scheme.eq_ignore_ascii_case(scheme) || given.contains_key(option) {
                 continue;
             }
@@ -51,6 +60,15 @@ impl Location {
             files: FILE_OPTIONS.iter().filter_map(|option| given.remove(*option)).collect(),
         }
     }
+}
+
+/// Returns the region and endpoint that the repository takes from an AWS profile.
+pub(crate) fn options_from_profile(
+    repository: &RepositorySettings,
+    variables: stores::Variables<'_>,
+) -> BTreeMap<String, String> {
+    let has_credentials = !repository.credential_files.is_empty();
+    stores::options_from_profile(&configured_url(repository), has_credentials, variables)
 }
 
 /// Returns the URL with the repository's `options`.
@@ -79,7 +97,13 @@ mod tests {
     #[test]
     fn the_url_has_the_whole_location_and_no_secret() {
         let aws = "AWS_ENDPOINT_URL=http://a:9000\nAWS_DEFAULT_REGION=r\nAWS_SECRET_ACCESS_KEY=x";
+        let config = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&config, "[default]\nregion=p\nendpoint_url=http://p").unwrap();
+        let profile = format!("AWS_CONFIG_FILE={}", config.path().display());
+        let ignoring = format!("{aws}\nAWS_IGNORE_CONFIGURED_ENDPOINT_URLS=true");
         for (repository, environment, expected) in [
+            ("url: 's3://b'", profile.as_str(), "s3://b?endpoint=http://p&region=p"),
+            ("url: 's3://b'", ignoring.as_str(), "s3://b?region=r"),
             ("url: 's3://b/p'", aws, "s3://b/p?endpoint=http://a:9000&region=r"),
             ("url: 's3://b?region=own'", aws, "s3://b?endpoint=http://a:9000&region=own"),
             (
