@@ -33,7 +33,7 @@ pub use period::Period;
 
 use crate::{BackupId, Newness};
 use jiff::{Timestamp, tz::TimeZone};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, de::Error as _};
 use std::{cmp::Reverse, collections::BTreeSet};
 use units::Revision;
 
@@ -42,17 +42,23 @@ use units::Revision;
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Policy {
     /// Keep the latest N backups. Default: `0`.
+    #[serde(deserialize_with = "read_count")]
     pub keep_last: u32,
     /// Keep N hourly backups (the latest of each hour; hours without a backup do not count).
     /// Default: `0`.
+    #[serde(deserialize_with = "read_count")]
     pub keep_hourly: u32,
     /// Keep N daily backups, counted the same way. Default: `0`.
+    #[serde(deserialize_with = "read_count")]
     pub keep_daily: u32,
     /// Keep N weekly backups (ISO weeks, starting on Monday). Default: `0`.
+    #[serde(deserialize_with = "read_count")]
     pub keep_weekly: u32,
     /// Keep N monthly backups. Default: `0`.
+    #[serde(deserialize_with = "read_count")]
     pub keep_monthly: u32,
     /// Keep N yearly backups. Default: `0`.
+    #[serde(deserialize_with = "read_count")]
     pub keep_yearly: u32,
     /// Keep all backups within this duration of the latest: `15d`, `36h`, `6mo`, `1y`.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -70,6 +76,15 @@ pub struct Policy {
     /// Time zone for hour and day boundaries, such as `Europe/Berlin`. Default: `UTC`.
     #[serde(with = "jiff::fmt::serde::tz::required")]
     pub time_zone: TimeZone,
+}
+
+/// Reads the N of a rule, which is often mistaken for a duration.
+fn read_count<'de, D: Deserializer<'de>>(from: D) -> Result<u32, D::Error> {
+    u32::deserialize(from).map_err(|_| {
+        D::Error::custom(
+            "expected a number of backups, such as 7; for a duration such as 7d, use keep-within",
+        )
+    })
 }
 
 impl Default for Policy {

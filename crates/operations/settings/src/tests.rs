@@ -705,3 +705,41 @@ fn wrong_settings_of_history_are_named() {
         ]
     );
 }
+
+fn syntax_error(yaml: &str) -> Option<String> {
+    Settings::parse(yaml).err().map(|error| etcd_live::one_line(&error))
+}
+
+#[test]
+fn duration_in_a_count_rule_suggests_keep_within() {
+    let error = syntax_error(&yaml(|text| text + "  retention:\n    keep-daily: 7d\n")).unwrap();
+    assert!(error.contains("line 10") && error.contains("a number of backups"), "{error}");
+    assert!(error.contains("use keep-within"), "{error}");
+}
+
+/// Replaces each value and each section of the example with values of every other type.
+#[test]
+fn errors_name_no_rust_type() {
+    let jargon = [
+        "u8", "u16", "u32", "u64", "usize", "i32", "i64", "f64", "bool", "struct", "enum",
+        "variant", "scalar", "sequence", "map", "mapping", "unit", "Option", "Vec",
+    ];
+    let code = Settings::example().lines().map(|line| line.split('#').next().unwrap().trim_end());
+    let lines: Vec<_> = code.filter(|line| !line.is_empty()).collect();
+    let depth = |line: &str| line.len() - line.trim_start_matches([' ', '-']).len();
+    let mut errors = std::collections::BTreeSet::new();
+    for (index, line) in lines.iter().enumerate() {
+        let Some((key, _)) = line.split_once(':') else { continue };
+        let before = lines[..index].join("\n");
+        let after = lines[index + 1..].iter().skip_while(|next| depth(next) > depth(line));
+        let after = after.copied().collect::<Vec<_>>().join("\n");
+        for value in ["7d", "-1", "1.5", "true", "~", "[a]", "[[a]]", "{a: b}", "99999999999"] {
+            errors.extend(syntax_error(&format!("{before}\n{key}: {value}\n{after}")));
+        }
+    }
+    assert!(errors.len() > 50, "{errors:#?}");
+    errors.retain(|error| {
+        error.split(|c: char| !c.is_alphanumeric()).any(|word| jargon.contains(&word))
+    });
+    assert!(errors.is_empty(), "{errors:#?}");
+}

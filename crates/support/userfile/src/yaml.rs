@@ -88,7 +88,7 @@ fn what_is_wrong(error: &Error) -> String {
         | Error::SerdeInvalidValue { unexpected, expected, .. } => {
             // What was found follows its kind, in quotation marks.
             let kind = unexpected.split(['"', '`', '\'']).next().unwrap_or_default().trim();
-            format!("expected {expected}, found {kind}")
+            format!("expected {}, found {}", describe_type(expected), describe_type(kind))
         }
         // Of the types that are read, which quote what they refuse: a length of time, the name of a cluster.
         Error::Message { msg, .. } if may_be_secret(msg) => {
@@ -97,19 +97,38 @@ fn what_is_wrong(error: &Error) -> String {
         Error::Message { msg, .. } => msg.clone(),
         // Of the parser, whose texts are fixed.
         Error::ExternalMessage { msg, .. } => msg.clone(),
-        Error::Unexpected { expected, .. } => match *expected {
-            "sequence start" => {
-                "expected a list: put the values in brackets, as in [a, b]".to_owned()
+        Error::Unexpected { expected, .. } | Error::InvalidScalar { ty: expected, .. } => {
+            match *expected {
+                "sequence start" => {
+                    "expected a list: put the values in brackets, as in [a, b]".to_owned()
+                }
+                "mapping start" => "expected a section of settings, as in {name: value}".to_owned(),
+                expected => format!("expected {}", describe_type(expected)),
             }
-            "mapping start" => "expected a section of settings, as in {name: value}".to_owned(),
-            expected => format!("expected {expected}"),
-        },
-        Error::InvalidScalar { ty, .. } => format!("expected {ty}"),
+        }
         Error::NullIntoString { .. } => "expected a string, found no value".to_owned(),
         Error::Eof { .. } => "unexpected end of file; expected a setting".to_owned(),
         Error::MultipleDocuments { .. } => "a second YAML document starts here (---)".to_owned(),
         Error::Budget { .. } | Error::AliasReplayLimitExceeded { .. } => TOO_LARGE.to_owned(),
         _ => "invalid setting".to_owned(),
+    }
+}
+
+/// Translates the names that serde and the YAML library have for types.
+fn describe_type(name: &str) -> &str {
+    match name {
+        "u8" => "a whole number from 0 to 255",
+        "u16" => "a whole number from 0 to 65535",
+        "u32" => "a whole number from 0 to 4294967295",
+        "u64" | "u128" | "usize" => "a whole number, 0 or greater",
+        "i8" | "i16" | "i32" | "i64" | "i128" | "isize" => "a whole number",
+        "f32" | "f64" | "floating point" => "a number",
+        "boolean" => "true or false",
+        "string scalar" => "a single value, not a list or a section",
+        "sequence" | "a sequence" => "a list",
+        "map" | "a map" => "a section",
+        _ if name.starts_with("struct ") => "a section",
+        _ => name,
     }
 }
 
@@ -322,7 +341,7 @@ mod tests {
                 2,
                 "unknown setting \"password\"; expected one of: password-file",
             ),
-            ("attempts: hunter2", 1, "expected"),
+            ("attempts: hunter2", 1, "expected a whole number"),
             ("files: hunter2", 1, "expected a list"),
             ("files: {a: hunter2}", 1, "expected"),
             (
