@@ -92,11 +92,6 @@ impl ChosenPoint {
         self.revision() > self.backup.manifest.etcd.revision
     }
 
-    /// Whether it may take a key. History can be encrypted though its base is not.
-    pub fn may_need_key(&self) -> bool {
-        self.backup.manifest.encryption.is_some() || self.replays_changes()
-    }
-
     /// The size of the backup's database and of the compressed history. The result is larger, unless compactions make up for it.
     pub fn estimate_bytes(&self) -> u64 {
         self.backup.manifest.db.bytes + self.replay.as_ref().map_or(0, |replay| replay.stored_bytes)

@@ -35,7 +35,7 @@ mod path;
 mod refusal;
 #[cfg(feature = "buckets")]
 mod remote;
-#[doc(hidden)]
+#[cfg(feature = "testing")]
 pub mod testing;
 mod variables;
 

@@ -89,10 +89,7 @@ fn check(path: &str, prefetch: bool) -> Outcome {
     if prefetch {
         let read = mapped.prefetch()?;
         report("prefetch", start, read);
-    } else {
-        println!("resident: {}", mapped.is_resident()?);
     }
-    report("is_resident", start, mapped.len() as u64);
     let db = Db::open(&mapped)?;
     let start = Instant::now();
     let mut sum = Sum::default();

@@ -215,6 +215,7 @@ impl<W: Write + Seek> Builder<W> {
     }
 
     /// Sets the sequence number of the open bucket; it is 0 otherwise.
+    #[cfg(feature = "testing")]
     pub fn set_sequence(&mut self, sequence: u64) -> Result<(), BuildError> {
         self.open.last_mut().ok_or(BuildError::NoBucket)?.sequence = sequence;
         Ok(())

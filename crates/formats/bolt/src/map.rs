@@ -47,16 +47,6 @@ impl Mapped {
         Ok(Mapped { map: Some(map), file })
     }
 
-    /// Whether the whole file is in the page cache, so that reading it in any order is fast.
-    pub fn is_resident(&self) -> io::Result<bool> {
-        for window in self.windows() {
-            if !window_is_resident(window)? {
-                return Ok(false);
-            }
-        }
-        Ok(true)
-    }
-
     /// Asks the kernel to bring the file into the page cache, in the order of the file, and does not wait
     /// for it: a walk can begin at once. What is there already is left alone. Returns the number of bytes
     /// that were asked for.

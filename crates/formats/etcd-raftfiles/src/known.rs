@@ -49,6 +49,7 @@ pub trait Known: Message + Default {
 /// For tests: finds a field that is in the message and not in its list, or the other way round.
 ///
 /// A decoder skips what it does not know, so a number in a field that is not there changes nothing.
+#[cfg(any(test, feature = "testing"))]
 pub fn field_that_differs<M: Known + PartialEq>() -> Option<u64> {
     let in_message = |number: u64| {
         let mut bytes = Vec::new();

@@ -49,13 +49,12 @@ fn check_process(process: &Path, config: &Path) -> Option<Finding> {
     Some(Finding::warning(FindingKind::DaemonOutdated, message, help))
 }
 
-/// Release 1.0.0 kept the runtime's default name. A daemon that is starting has neither name.
+/// A daemon that is starting has no such thread yet.
 fn read_version(process: &Path) -> Option<String> {
     let threads = fs::read_dir(process.join("task")).ok()?.flatten();
     let names = Vec::from_iter(threads.flat_map(|it| fs::read_to_string(it.path().join("comm"))));
     let mut versions = names.iter().filter_map(|name| name.trim_end().strip_prefix('v'));
-    let first = names.iter().any(|name| name.starts_with("tokio-")).then_some("1.0.0");
-    versions.find(|it| !parse_version(it).is_empty()).or(first).map(str::to_owned)
+    versions.find(|it| !parse_version(it).is_empty()).map(str::to_owned)
 }
 
 fn parse_version(text: &str) -> Vec<u32> {
@@ -69,15 +68,15 @@ mod tests {
     #[test]
     fn daemon_is_reported_only_if_it_is_older_and_uses_this_config_file() {
         for (command, thread, ids, expected) in [
-            ("serve --config a", "tokio-rt-worker", "7", Some("1.0.0")),
+            ("serve --config a", "v1.0.12", "7", Some("1.0.12")),
             ("serve --config=a", "v1.0.12", "7", Some("1.0.12")),
             ("serve", "v1.0.12", "7", Some("1.0.12")),
             ("serve --config a", VERSION_THREAD, "7", None),
             ("serve --config a", "v10.0.0", "7", None),
             ("serve --config a", "lifeboat", "7", None),
-            ("serve --config b", "tokio-rt-worker", "7", None),
-            ("serve --config a", "tokio-rt-worker", "7\t1", None),
-            ("backup --config a", "tokio-rt-worker", "7", None),
+            ("serve --config b", "v1.0.12", "7", None),
+            ("serve --config a", "v1.0.12", "7\t1", None),
+            ("backup --config a", "v1.0.12", "7", None),
         ] {
             let process = tempfile::tempdir().unwrap();
             for (file, text) in [

@@ -98,33 +98,6 @@ pub enum Violation {
     More { pgid: Pgid, count: u64 },
 }
 
-impl Violation {
-    /// Whether pairs may be missing or wrong. A broken spare meta, or a wrong freelist, is a danger to
-    /// whoever writes to the file; everything in it can still be read.
-    pub fn concerns_data(&self) -> bool {
-        match self {
-            Self::SpareMeta { .. }
-            | Self::MetaHeader { .. }
-            | Self::Freelist { .. }
-            | Self::FreeOutOfRange { .. }
-            | Self::FreeTwice { .. }
-            | Self::FreeButUsed { .. }
-            | Self::Unaccounted { .. }
-            | Self::More { .. } => false, // the findings before it say
-            Self::Page { .. }
-            | Self::ReachedTwice { .. }
-            | Self::TooDeep { .. }
-            | Self::Element { .. }
-            | Self::InlineBucket { .. }
-            | Self::Layout { .. }
-            | Self::KeyOrder { .. }
-            | Self::BelowSeparator { .. }
-            | Self::AboveSeparator { .. }
-            | Self::PairOutsideBucket { .. } => true,
-        }
-    }
-}
-
 /// Names the page that points to another; page 0 stands for the meta in force.
 struct Parent(Pgid);
 

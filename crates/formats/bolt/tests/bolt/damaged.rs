@@ -91,7 +91,7 @@ fn every_file_that_is_readable_gives_all_records_of_the_source() {
             assert_eq!(dump::read(&db).unwrap(), expected, "{name}");
             let checked = dump::check(&db);
             assert_eq!(checked.dump, expected, "{name}");
-            assert!(!checked.violations.iter().any(Violation::concerns_data), "{name}");
+            assert!(!checked.violations.iter().any(dump::concerns_data), "{name}");
             readable.push(name);
         }
     }
@@ -229,7 +229,7 @@ fn the_reader_gives_an_error_where_the_checker_finds_harm_to_the_data() {
     let mut compared = 0;
     for (case, bytes) in cases() {
         let Ok(db) = Db::open(&bytes) else { continue };
-        let harmed = dump::check(&db).violations.iter().any(Violation::concerns_data);
+        let harmed = dump::check(&db).violations.iter().any(dump::concerns_data);
         assert_eq!(dump::read(&db).is_err(), harmed, "{}", case["name"]);
         compared += 1;
     }

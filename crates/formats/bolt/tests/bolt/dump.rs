@@ -109,3 +109,19 @@ impl<'a> Visitor<'a> for Collector {
         ControlFlow::Continue(())
     }
 }
+
+/// Whether pairs may be missing or wrong. With a broken spare meta or a wrong freelist, everything
+/// can still be read. `More` only repeats the violations before it.
+pub(crate) fn concerns_data(violation: &Violation) -> bool {
+    !matches!(
+        violation,
+        Violation::SpareMeta { .. }
+            | Violation::MetaHeader { .. }
+            | Violation::Freelist { .. }
+            | Violation::FreeOutOfRange { .. }
+            | Violation::FreeTwice { .. }
+            | Violation::FreeButUsed { .. }
+            | Violation::Unaccounted { .. }
+            | Violation::More { .. }
+    )
+}

@@ -24,7 +24,7 @@ fn exercise(bytes: &[u8]) -> bool {
         let _ = bucket.get(b"some key");
         let _ = bucket.range_from(&[0x80]).take(3).count();
     }
-    let sound = !checked.violations.iter().any(Violation::concerns_data);
+    let sound = !checked.violations.iter().any(dump::concerns_data);
     if sound {
         assert_eq!(read.unwrap(), checked.dump);
     }

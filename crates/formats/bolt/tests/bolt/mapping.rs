@@ -27,7 +27,6 @@ fn a_mapped_file_is_its_bytes() {
 fn an_empty_file_is_mapped_as_no_bytes_and_is_no_bbolt_file() {
     let mapped = Mapped::open(&file_of(b"")).unwrap();
     assert!(mapped.is_empty());
-    assert!(mapped.is_resident().unwrap());
     assert_eq!(mapped.prefetch().unwrap(), 0);
     assert!(Db::open(&mapped).is_err());
 }
@@ -37,7 +36,6 @@ fn a_file_that_was_read_is_resident_and_not_asked_for_again() {
     let file = file_of(&vec![1; 5_000_000]);
     let mapped = Mapped::open(&file).unwrap();
     assert_eq!(mapped.iter().map(|byte| u64::from(*byte)).sum::<u64>(), 5_000_000);
-    assert!(mapped.is_resident().unwrap());
     assert_eq!(mapped.prefetch().unwrap(), 0);
 }
 

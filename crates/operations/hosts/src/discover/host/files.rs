@@ -1,4 +1,4 @@
-//! InventoryFiles of the host, as far as they were inventory. What was not is remembered, and asked for in the next visit.
+//! The host's files that are in its inventory. Others are recorded, and requested in the next visit.
 
 use crate::discover::gather::HostInventory;
 use etcd_launch::{HostFiles, IMAGE_ROOT, Properties};
