@@ -35,6 +35,8 @@ pub(crate) struct Decoded<K> {
     partial: Option<K>,
     /// The first invalid field, and what is wrong with it.
     error: Option<String>,
+    /// Whether that field is in the status.
+    is_error_in_status: bool,
     /// The status as it was sent, if the object is invalid or is still marked as such.
     status: Option<Value>,
 }
@@ -91,12 +93,19 @@ impl<'de, K: DeserializeOwned> Deserialize<'de> for Decoded<K> {
         let is_marked = conditions.any(|condition| condition["type"] == DECODED);
         let (partial, error) = decode_partially(object);
         let status = (is_marked || error.is_some()).then_some(status);
-        Ok(Self { metadata, partial, error, status })
+        let is_error_in_status = error.as_ref().is_some_and(|field| field.is_in_status);
+        let error = error.map(|field| field.description);
+        Ok(Self { metadata, partial, error, is_error_in_status, status })
     }
 }
 
+struct InvalidField {
+    description: String,
+    is_in_status: bool,
+}
+
 /// Removes invalid fields until the rest can be decoded. Also describes the first of them.
-fn decode_partially<T: DeserializeOwned>(mut value: Value) -> (Option<T>, Option<String>) {
+fn decode_partially<T: DeserializeOwned>(mut value: Value) -> (Option<T>, Option<InvalidField>) {
     let mut first_error = None;
     for _ in 0..=REMOVED_FIELDS_MAX {
         let error = match serde_path_to_error::deserialize(&value) {
@@ -105,7 +114,11 @@ fn decode_partially<T: DeserializeOwned>(mut value: Value) -> (Option<T>, Option
         };
         let (path, cause) = (error.path().to_string(), error.inner().to_string());
         let field = if path == "." { "the object" } else { &path };
-        first_error.get_or_insert_with(|| format!("{field:.200}: {cause:.300}"));
+        let top = error.path().iter().next();
+        first_error.get_or_insert_with(|| InvalidField {
+            description: format!("{field:.200}: {cause:.300}"),
+            is_in_status: matches!(top, Some(Segment::Map { key }) if key == "status"),
+        });
         if remove_field(&mut value, error.path()).is_none() {
             break;
         }
@@ -185,7 +198,7 @@ where
     let objects = list(api, params).await?;
     for object in objects.iter().filter(|object| object.is_stalled_restore()) {
         let error = object.error.as_deref().unwrap_or_default();
-        if object.partial.is_none() || error.starts_with("status") {
+        if object.partial.is_none() || object.is_error_in_status {
             let name = object.metadata.name.as_deref().unwrap_or_default();
             let message = format!("running EtcdRestore {name}: {error}");
             return Err(kube::Error::SerdeError(serde_json::Error::custom(message)));

@@ -30,7 +30,7 @@ pub enum HistoryError {
     #[error("history cannot be read")]
     OnlyBackup { backup: BackupId, source: Box<HistoryError> },
     #[error("{first} and {second} differ in revision {revision}")]
-    Conflict { revision: Revision, first: String, second: String },
+    Conflict { revision: Revision, first: String, second: String, is_between_segments: bool },
     #[error(
         "after replay from {base}, revision {revision} has HashKV {found}, but etcd reported {answered}"
     )]
@@ -189,12 +189,6 @@ impl HistoryError {
             true => Self::OnlyBackup { backup, source: Box::new(self) },
             false => self,
         }
-    }
-
-    /// Whether two segments differ, as opposed to a segment and a backup.
-    pub(crate) fn is_between_segments(&self) -> bool {
-        matches!(self, Self::Conflict { first, second, .. }
-            if first.starts_with("segment ") && second.starts_with("segment "))
     }
 }
 

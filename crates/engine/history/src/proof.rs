@@ -275,9 +275,9 @@ impl HistoryAccess {
                 )
                 .await;
             }
-            Err(error @ HistoryError::Conflict { revision, .. }) => {
+            Err(error @ HistoryError::Conflict { revision, is_between_segments, .. }) => {
                 if options.record
-                    && error.is_between_segments()
+                    && is_between_segments
                     && let Err(failure) =
                         self.repository.note_shared_timeline(&self.cluster, timeline.start.id).await
                 {

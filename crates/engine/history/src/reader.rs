@@ -499,6 +499,7 @@ impl SeenRevisions {
                     revision,
                     first: format!("segment {name}"),
                     second: format!("segment {segment}"),
+                    is_between_segments: true,
                 })
             }
             _ => Ok(()),

@@ -158,6 +158,7 @@ impl HistoryAccess {
                     revision: after,
                     first: format!("backup {id}"),
                     second: format!("the history of cluster ID {of_history}"),
+                    is_between_segments: false,
                 });
             }
             match summary.joint.zip(sum_last_revision(&base)) {
@@ -166,6 +167,7 @@ impl HistoryAccess {
                         revision: after,
                         first: format!("backup {id}"),
                         second: format!("segment {segment}"),
+                        is_between_segments: false,
                     })
                 }
                 _ => Ok((database, summary, key_trend)),

@@ -214,8 +214,8 @@ impl Examination {
                 examination.examine_here(found, options, &others, on_waiting).await?;
                 // A config file that was not read may only be out of this user's sight.
                 let is_hidden = |member: &MemberFacts| {
-                    let error = member.local.as_ref().and_then(|it| it.settings_error.as_ref());
-                    error.is_some_and(|it| !it.contains("cannot parse")) && !member.log.has_exited()
+                    member.local.as_ref().is_some_and(|local| local.are_settings_hidden)
+                        && !member.log.has_exited()
                 };
                 if examination.seen.members.iter().any(is_hidden) {
                     return Err(ExamineError::NoEtcd);

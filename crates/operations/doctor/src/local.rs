@@ -79,6 +79,8 @@ pub(crate) struct LocalMember {
     pub(crate) log_file: Option<PathBuf>,
     /// Why its manifest or config file cannot be read. Nothing else is then known.
     pub(crate) settings_error: Option<String>,
+    /// Whether that file is missing or unreadable, as opposed to malformed.
+    pub(crate) are_settings_hidden: bool,
     /// What was found on its host, but could not be read.
     pub(crate) unchecked: Vec<String>,
     /// The data directories of other clusters on its host, quoted for a shell.
@@ -118,15 +120,16 @@ impl LocalMember {
     pub(crate) fn discover(report: &HostReport) -> Vec<Self> {
         let mut found = Self::list(report).into_iter();
         let mut unreadable = report.findings.iter().filter_map(|finding| match finding {
-            Finding::Unreadable { why, .. } => Some(why.clone()),
+            Finding::Unreadable { why, is_malformed, .. } => Some((why.clone(), *is_malformed)),
             _ => None,
         });
         let Some((mut main, main_peers)) = found.next() else {
-            return Vec::from_iter(unreadable.next().map(|why| Self {
+            return Vec::from_iter(unreadable.next().map(|(why, is_malformed)| Self {
                 name: Some("etcd".to_owned()),
                 // The usual unit, whose log may say more.
                 service: Some(Service::Systemd("etcd".to_owned())),
                 settings_error: Some(why),
+                are_settings_hidden: !is_malformed,
                 ..Self::default()
             }));
         };
@@ -151,7 +154,7 @@ impl LocalMember {
                 main.other_etcds.push(quote(&dir.to_string_lossy()));
             }
         }
-        main.unchecked.extend(unreadable);
+        main.unchecked.extend(unreadable.map(|(why, _)| why));
         main.api_server_urls.clone_from(&report.etcd_servers);
         members.insert(0, main);
         members
@@ -315,6 +318,7 @@ impl LocalMember {
             forces_new_cluster: self.forces_new_cluster || other.forces_new_cluster,
             log_file: self.log_file.or(other.log_file),
             settings_error: self.settings_error,
+            are_settings_hidden: self.are_settings_hidden,
             unchecked: self.unchecked,
             other_etcds: self.other_etcds,
         }

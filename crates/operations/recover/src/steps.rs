@@ -56,6 +56,8 @@ pub struct RunStep {
     pub id: String,
     /// Tells an operator what the step does.
     pub title: String,
+    /// Describes its rollback, if the ID alone does not determine that.
+    pub undo_title: Option<String>,
     /// How the step is carried out.
     pub kind: StepKind,
     /// The commands for each host that takes part.
@@ -277,7 +279,13 @@ fn new_step(
     kind: StepKind,
     hosts: impl Iterator<Item = HostCommands>,
 ) -> RunStep {
-    RunStep { id: id.to_owned(), title: title.to_owned(), kind, hosts: hosts.collect() }
+    RunStep {
+        id: id.to_owned(),
+        title: title.to_owned(),
+        undo_title: None,
+        kind,
+        hosts: hosts.collect(),
+    }
 }
 
 fn script_step(id: &str, title: &str, hosts: impl Iterator<Item = HostCommands>) -> RunStep {

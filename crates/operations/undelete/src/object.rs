@@ -154,9 +154,15 @@ pub(crate) fn addresses(service: &Value) -> Vec<String> {
     let spec = &service["spec"];
     let ips = list(&spec["clusterIPs"]).iter().chain([&spec["clusterIP"]]).map(text);
     let ips = ips.filter(|ip| !["", "None"].contains(ip)).map(|ip| format!("cluster IP {ip}"));
+    ips.chain(node_ports(service)).collect()
+}
+
+/// Those of a Service's [`addresses`] that are node ports.
+pub(crate) fn node_ports(service: &Value) -> Vec<String> {
+    let spec = &service["spec"];
     let ports = list(&spec["ports"]).iter().map(|port| &port["nodePort"]);
     let ports = ports.chain([&spec["healthCheckNodePort"]]).filter_map(Value::as_u64);
-    ips.chain(ports.filter(|&port| port > 0).map(|port| format!("node port {port}"))).collect()
+    ports.filter(|&port| port > 0).map(|port| format!("node port {port}")).collect()
 }
 
 /// The claim that a volume is bound to or reserved for.

@@ -231,13 +231,13 @@ fn about_addresses(
     created: &[&Object],
     is_other_cluster: bool,
 ) -> Vec<Warning> {
-    let mut holders = planner.live.find_address_holders();
+    let holders = planner.live.find_address_holders();
     // In another cluster, a Service gets a new cluster IP.
-    holders.retain(|address, _| !(is_other_cluster && address.starts_with("cluster IP")));
+    let kept_addresses = if is_other_cluster { object::node_ports } else { object::addresses };
     let mut warnings = Vec::new();
     for it in created.iter().filter(|it| it.id.resource == SERVICES) {
         let mut named = BTreeSet::new();
-        for address in object::addresses(&it.value) {
+        for address in kept_addresses(&it.value) {
             let Some(metadata) = holders.get(&address).map(|it| &it["metadata"]) else { continue };
             let holder =
                 ObjectId::new(SERVICES, metadata["namespace"].as_str(), text(&metadata["name"]));

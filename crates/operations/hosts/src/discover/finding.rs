@@ -50,6 +50,8 @@ pub enum Finding {
         host: String,
         /// Which file, and where the mistake is.
         why: String,
+        /// False if the file could not be read at all.
+        is_malformed: bool,
     },
     /// A unit starts an unknown program with etcd's settings.
     StartedByWrapper {
@@ -196,7 +198,7 @@ impl fmt::Display for Finding {
                 f,
                 "{host}: {copy} duplicates the etcd manifest {of}, and kubelet runs it too: move it out of that directory"
             ),
-            Self::Unreadable { host, why } => write!(f, "{host}: {why}"),
+            Self::Unreadable { host, why, .. } => write!(f, "{host}: {why}"),
             Self::StartedByWrapper { host, unit, program } => write!(
                 f,
                 "{host}: {unit} starts {program} rather than etcd: check that the paths are host paths"

@@ -216,7 +216,8 @@ impl HostReport {
 
     fn report_unreadable(&mut self, error: &ConfigFileError) {
         let why = etcd_live::one_line(error);
-        self.findings.push(Finding::Unreadable { host: self.host.clone(), why });
+        let is_malformed = matches!(error, ConfigFileError::Invalid { .. });
+        self.findings.push(Finding::Unreadable { host: self.host.clone(), why, is_malformed });
     }
 
     fn report_missing(&mut self, what: &'static str, hint: &str) {

@@ -180,10 +180,7 @@ impl RecoveryRun<'_> {
             ),
             HOLD => format!("Restart etcd on {}", label()),
             TAKE => format!("Remove the snapshot on {}", label()),
-            _ => match step.title.strip_prefix("Start ") {
-                Some(client) => format!("Stop {client}"),
-                None => format!("Undo: {}", step.title),
-            },
+            _ => step.undo_title.clone().unwrap_or_else(|| format!("Undo: {}", step.title)),
         }
     }
 

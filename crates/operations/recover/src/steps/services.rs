@@ -203,7 +203,8 @@ pub(super) fn start_client_steps(builders: &[&StepBuilder<'_>]) -> Vec<RunStep> 
             let own = builder.known_clients().find(|own| own.service == client.service)?;
             Some(builder.start_client(own, &id))
         });
-        steps.push(new_step(&id, &title, StepKind::Script, having));
+        let undo_title = (!client.restart).then(|| format!("Stop {name}"));
+        steps.push(RunStep { undo_title, ..new_step(&id, &title, StepKind::Script, having) });
     }
     steps
 }

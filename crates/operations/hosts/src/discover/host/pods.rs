@@ -17,7 +17,8 @@ pub(super) fn find_pod_etcds(
             Ok(pod) => pod,
             Err(error) => {
                 let why = format!("cannot parse {path}: {error}");
-                report.findings.push(Finding::Unreadable { host: report.host.clone(), why });
+                let host = report.host.clone();
+                report.findings.push(Finding::Unreadable { host, why, is_malformed: true });
                 continue;
             }
         };
