@@ -36,6 +36,7 @@ fn write_remedy(
     let command = |template: &str| selection.complete(template, &[]);
     let back_up = write_trigger(schedule, "run");
     let confirm = |last| advise_confirmation(schedule, status, last);
+    let own_hint = || in_objects(&finding.help.selecting(&selection));
     match finding.kind {
         FindingKind::NoBackup => format!("see the {READY} condition"),
         FindingKind::ClusterSplit => {
@@ -90,16 +91,12 @@ fn write_remedy(
             "set spec.history to resume it; otherwise this warning ends within seven days".to_owned()
         }
         FindingKind::HistoryBehind => format!("see the {RECORDING} condition"),
-        FindingKind::HistoryGap | FindingKind::HistoryDamaged
-            if finding.severity == Severity::Warning =>
-        {
+        FindingKind::HistoryDamaged if finding.severity == Severity::Warning => own_hint(),
+        FindingKind::HistoryGap if finding.severity == Severity::Warning => {
             command("`lifeboat history status` shows what can be restored")
         }
         FindingKind::HistoryNoBase | FindingKind::HistoryGap | FindingKind::HistoryDamaged => {
             format!("take a backup as a new base: {back_up}")
-        }
-        FindingKind::BackupVanished => {
-            "check what else deletes from the store, such as a lifecycle rule".to_owned()
         }
         FindingKind::PruneFailing => format!("see the {RETAINED} condition"),
         // These hints depend on the cause, and name fields through `Means`.
@@ -108,7 +105,8 @@ fn write_remedy(
         | FindingKind::DrillUnreadable
         | FindingKind::EncryptionKeyMissing
         | FindingKind::IncludeMissing
-        | FindingKind::V2Keys => in_objects(&finding.help.selecting(&selection)),
+        | FindingKind::BackupVanished
+        | FindingKind::V2Keys => own_hint(),
         // Only a configured host has the evidence for these.
         FindingKind::SheetOutdated
         | FindingKind::IncludeChanged
@@ -139,7 +137,8 @@ mod tests {
     use strum::VariantArray;
 
     /// The findings whose hints are the same in every front end.
-    const WITH_OWN_HINT: [FindingKind; 6] = [
+    const WITH_OWN_HINT: [FindingKind; 7] = [
+        FindingKind::BackupVanished,
         FindingKind::RepositoryError,
         FindingKind::Unauthenticated,
         FindingKind::DrillUnreadable,
@@ -152,7 +151,8 @@ mod tests {
         let cluster = "prod".parse().unwrap();
         let now = Timestamp::UNIX_EPOCH;
         let verdict = judge(&cluster, "s", &Evidence::default(), &Expectations::default(), now);
-        let help = match WITH_OWN_HINT.contains(&kind) {
+        let is_old_damage = kind == FindingKind::HistoryDamaged && severity == Severity::Warning;
+        let help = match WITH_OWN_HINT.contains(&kind) || is_old_damage {
             true => advise!("run `lifeboat verify`"),
             false => advise!("run `lifeboat serve` on one of the cluster's hosts"),
         };
