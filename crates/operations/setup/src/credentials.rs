@@ -4,11 +4,11 @@
 //! go into the unit's environment file.
 
 use crate::{
-    Change, FileContent, SetupWarning,
+    Change, FileContent, SetupError, SetupWarning,
     sheet::{OPTION_VARIABLES, options_from_profile},
 };
 use settings::{ENVIRONMENT_FILE, RepositorySettings, split_store_url};
-use std::{collections::BTreeMap, fs, os::unix::fs::MetadataExt, path::Path};
+use std::{collections::BTreeMap, fs, io::ErrorKind, os::unix::fs::MetadataExt, path::Path};
 
 /// The entries of `credential-files`.
 const FILE_NAMES: [&str; 3] = ["access-key-id", "secret-access-key", "session-token"];
@@ -135,9 +135,20 @@ impl StoreCredentials {
             .collect()
     }
 
-    pub(crate) fn environment_file(&self) -> Option<FileContent> {
-        let text = self.add_variables(fs::read_to_string(ENVIRONMENT_FILE).unwrap_or_default());
-        (!text.is_empty()).then(|| FileContent::secret(ENVIRONMENT_FILE, &text))
+    /// Fails if the existing file cannot be read, because its variables would be lost.
+    pub(crate) fn environment_file(&self, path: &Path) -> Result<Option<FileContent>, SetupError> {
+        let existing = match userfile::read_text(path) {
+            Ok(text) => text.to_string(),
+            // Without root, the plan can only be shown.
+            Err(error)
+                if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::PermissionDenied) =>
+            {
+                String::new()
+            }
+            Err(source) => return Err(SetupError::Read { path: path.to_owned(), source }),
+        };
+        let text = self.add_variables(existing);
+        Ok((!text.is_empty()).then(|| FileContent::secret(path, &text)))
     }
 
     /// Appends the variables that the environment file does not set yet.
@@ -196,6 +207,14 @@ mod tests {
         ];
         assert!(read("s3://b", &variables).variables.contains_key("AWS_CONFIG_FILE"));
         assert!(read("s3://b?endpoint=http://b", &variables).variables.is_empty());
+    }
+
+    #[test]
+    fn environment_file_that_is_not_utf8_is_not_replaced() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        fs::write(&file, b"HTTPS_PROXY=http://a\n# M\xfcller\n").unwrap();
+        let planned = read("s3://b", &[("AWS_REGION", "r")]).environment_file(file.path());
+        assert!(matches!(planned, Err(SetupError::Read { .. })));
     }
 
     #[test]

@@ -308,7 +308,7 @@ impl Draft {
         // A service that is already running has the variables that it needs.
         let is_running = service::is_active().unwrap_or(false);
         if is_new || !is_running || !files.is_empty() {
-            files.extend(credentials.environment_file());
+            files.extend(credentials.environment_file(ENVIRONMENT_FILE.as_ref())?);
             self.warnings.extend(credentials.list_warnings());
         }
         // The config file is written last, so that it never names a file that is missing.

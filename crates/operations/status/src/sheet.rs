@@ -61,7 +61,7 @@ fn find_unsafe_steps(sheet: &str, members: usize) -> Option<&'static str> {
 }
 
 fn has_cluster(config: &Path, name: &str) -> Option<bool> {
-    let settings = Settings::parse(&fs::read_to_string(config).ok()?).ok()?;
+    let settings = Settings::parse(&userfile::read_text(config).ok()?).ok()?;
     Some(settings.clusters.iter().any(|cluster| cluster.name.as_str() == name))
 }
 
