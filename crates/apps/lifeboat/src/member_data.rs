@@ -9,7 +9,7 @@ mod report;
 mod salvage;
 mod unread_wal;
 
-pub(crate) use args::{BaseArgs, StateArgs};
+pub(crate) use args::{BaseArgs, HEADING, StateArgs};
 pub(crate) use backups::{FileBackup, RepositoryBackups};
 pub(crate) use log::LogArgs;
 pub(crate) use repair::RepairArgs;

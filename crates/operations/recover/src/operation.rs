@@ -1,7 +1,7 @@
 //! The whole operation: plans a run or resumes one, has it confirmed, and carries it out.
 //!
 //! It asks a [`Frontend`] for whatever depends on flags, config files or a terminal. It is
-//! synchronous, because those callbacks prompt, and start runtimes of their own.
+//! synchronous, because those callbacks prompt and block.
 
 mod backup;
 mod dry_run;

@@ -48,6 +48,7 @@ pub use import::{ImportOutcome, SnapshotImport};
 pub use plan::{SetupPlan, SetupRequest};
 pub use policy::{BackupPolicy, PolicyRequest};
 pub use service::UNIT;
+pub use sheet::location::add_options;
 pub use warning::SetupWarning;
 
 /// The private key, unless only public keys were given.

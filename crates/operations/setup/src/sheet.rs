@@ -6,7 +6,7 @@
 //! The braces make a copy that is cut short, or has lost its line breaks, a syntax error. A comment
 //! absorbs the carriage return of a Windows line ending; on the command's line, the binary does.
 
-mod location;
+pub(crate) mod location;
 
 pub(crate) use location::{OPTION_VARIABLES, configured_url, options_from_profile};
 

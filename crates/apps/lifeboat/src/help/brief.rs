@@ -36,9 +36,11 @@ fn shorten(flag: Arg, example: &str) -> Arg {
         Some(long) => flag.get_long() == Some(long),
         None => flag.get_short().is_some_and(|short| word == format!("-{short}")),
     };
-    let is_shown = flag.is_positional()
-        || flag.get_long().is_some_and(|long| COMMON_FLAGS.contains(&long))
-        || example.split_whitespace().any(is_in_example);
+    // Under this heading, `--at` applies only to a stopped member.
+    let is_common = flag.get_long().is_some_and(|long| COMMON_FLAGS.contains(&long))
+        && flag.get_help_heading() != Some(crate::member_data::HEADING);
+    let is_shown =
+        flag.is_positional() || is_common || example.split_whitespace().any(is_in_example);
     let is_hidden = flag.is_hide_set() || !is_shown;
     let help = flag.get_help().map(ToString::to_string).unwrap_or_default();
     let summary = help.split(" [env:").next().unwrap_or_default().to_owned();

@@ -167,7 +167,7 @@ impl DiffArgs {
         let other = other.map(|(other, at)| {
             spawn_view(Inspector { watch: Arc::new(|_| Watcher::none()), ..other }, at)
         });
-        // Both are awaited before a failure is returned, because they use this runtime.
+        // Both are awaited before a failure is returned, so that neither prints after it.
         let view = spawn_view(inspector, at).await;
         let other = match other {
             Some(other) => Some(other.await.expect("opening a view does not panic")),

@@ -22,7 +22,7 @@ use std::{
 };
 use units::{InvalidPoint, Point};
 
-const HEADING: &str = "Data directory";
+pub(crate) const HEADING: &str = "Data directory";
 
 /// What a log is applied to where the member's own files are not enough
 #[derive(Clone, Debug, Default, clap::Args)]

@@ -405,6 +405,10 @@ impl BackupSelector {
         let (env_file, identity) = (self.flags.pull_env.clone(), self.flags.pull_identity.clone());
         match self.shared_repository(spec).filter(|repo| repo.contains("://")) {
             Some(repo) => {
+                // The hosts have no copy of the AWS profile.
+                let lookup = |name: &str| self.context.variables.text(name);
+                let repo =
+                    setup::add_options(&repo, &stores::options_from_profile(&repo, false, &lookup));
                 let known = stores::portable_credential_variables(&repo).iter();
                 let set = known.filter(|name| {
                     env_file.is_none() && self.context.variables.get(name).is_some()

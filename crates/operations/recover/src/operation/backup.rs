@@ -5,7 +5,7 @@ use crate::{ChosenBackup, KeyBaseline, RecoveryPlan};
 use advice::{KnownLoss, LossRefused, OnLoss};
 use backup::{Watcher, fetch::From as FetchFrom};
 use codec::Identities;
-use history::{HistoryAccess, RestorePoint};
+use history::HistoryAccess;
 use hosts::discover::KnownMembers;
 use snapshot::{DigestRule, Finding};
 use source::{CheckedPoint, Notices, PlainSnapshot, RepositoryPoint, ResolvedPoint, SourceError};
@@ -128,13 +128,9 @@ impl BackupSource {
 
     /// Starts to download the backup to `folder`. A point in history is fetched later: its replay
     /// prints notices, and sets a hold that it must remove.
-    ///
-    /// So is any point but the latest, because the search for undone changes then reads the
-    /// store. Two runtimes would share its connections, and the first to end would cut them.
     pub(super) fn start_prefetch(&mut self, folder: &Path) {
         if let Some(point) = self.point.in_repository()
             && point.chosen.replay.is_none()
-            && point.requested == RestorePoint::Latest
         {
             let spool = self.reader.spool_dir.as_deref().unwrap_or(folder);
             self.prefetch = Some(Prefetch::start(point.with_spool_dir(spool)));

@@ -76,7 +76,8 @@ pub(crate) fn configured_url(repository: &RepositorySettings) -> String {
     add_options(&repository.url, &repository.options)
 }
 
-fn add_options(url: &str, options: &BTreeMap<String, String>) -> String {
+/// Returns the URL with these options in its query.
+pub fn add_options(url: &str, options: &BTreeMap<String, String>) -> String {
     if options.is_empty() {
         return url.to_owned();
     }
