@@ -2,13 +2,15 @@
 
 mod candidates;
 
-use crate::{cli::Cli, output, report::Failure};
+use crate::{cli::Cli, context::Variables, output, report::Failure};
 use candidates::{Candidates, Kind};
 use clap::{Arg, Command, ValueHint, builder::PossibleValuesParser};
 use clap_complete::{
-    ArgValueCompleter, CompleteEnv, PathCompleter, engine::ValueCompleter, env::Shells,
+    ArgValueCompleter, CompleteEnv, PathCompleter,
+    engine::{self, ValueCompleter},
+    env::Shells,
 };
-use std::{ffi::OsStr, sync::Arc};
+use std::{ffi::OsStr, path::Path, sync::Arc};
 
 /// The script sets it to the name of its shell.
 const VARIABLE: &str = "LIFEBOAT_COMPLETE";
@@ -30,16 +32,13 @@ pub(crate) struct CompletionsArgs {
 
 impl CompletionsArgs {
     pub(crate) fn run(self) -> Result<(), Failure> {
+        if self.shell == "bash" {
+            return output::print_result(include_str!("completion/lifeboat.bash"));
+        }
         let shells = Shells::builtins();
         let shell = shells.completer(&self.shell).expect("only their names are possible");
         let mut script = Vec::new();
         shell.write_registration(VARIABLE, "lifeboat", "lifeboat", "lifeboat", &mut script)?;
-        if self.shell == "bash" {
-            // bash does not export the unsplit line to a function's commands.
-            script = String::from_utf8_lossy(&script)
-                .replace(&format!("{VARIABLE}="), &format!("COMP_LINE=\"$COMP_LINE\" {VARIABLE}="))
-                .into_bytes();
-        }
         if self.shell == "zsh" {
             // zsh runs an installed file on the first completion, which must already have a result.
             script
@@ -49,21 +48,49 @@ impl CompletionsArgs {
     }
 }
 
-/// Prints the completions if a shell has asked for them, and returns whether it has.
+/// Prints the completions if a shell has asked for them, and returns whether it has. A shell cannot
+/// show an error, so a failure only leaves it without completions.
 pub(crate) fn respond() -> bool {
-    let variables = crate::context::Variables::of_process();
-    if variables.get(VARIABLE).is_none() {
-        return false;
-    }
+    let variables = Variables::of_process();
+    let Some(shell) = variables.text(VARIABLE) else { return false };
     crate::stderr::silence();
-    // This comes first, because it may restart the process, and the library removes the variable.
-    let candidates = Arc::new(Candidates::of_process(variables));
-    let build = || add_completers(Cli::build_commands(), &candidates);
+    let words = std::env::args_os().skip_while(|word| word != "--").skip(1);
+    let words: Vec<_> = words.map(|word| word.to_string_lossy().into_owned()).collect();
     let directory = std::env::current_dir().ok();
-    let completer = CompleteEnv::with_factory(build).var(VARIABLE);
-    // A shell cannot show an error here.
+    if let ("bash", [line, last_part]) = (shell.as_str(), words.as_slice()) {
+        let found = complete_for_bash(line, last_part, variables, directory.as_deref());
+        let _ = output::print_result(&found.unwrap_or_default());
+        return true;
+    }
+    // This comes first, because it may restart the process, and the library removes the variable.
+    let commands = build_commands(&words, variables);
+    let completer = CompleteEnv::with_factory(|| commands.clone()).var(VARIABLE);
     let _ = completer.try_complete(std::env::args_os(), directory.as_deref());
     true
+}
+
+/// bash splits its words at `:` and `=`, which are in URLs and points. So the script passes the line
+/// up to the cursor, and the part of the last word that a completion replaces.
+fn complete_for_bash(
+    line: &str,
+    last_part: &str,
+    variables: Variables,
+    directory: Option<&Path>,
+) -> Option<String> {
+    let mut words = shlex::split(line)?;
+    if line.ends_with(' ') {
+        words.push(String::new());
+    }
+    let kept = words.last()?.strip_suffix(last_part).unwrap_or_default();
+    let mut commands = build_commands(&words, variables);
+    let arguments = words.iter().map(Into::into).collect();
+    let found = engine::complete(&mut commands, arguments, words.len() - 1, directory).ok()?;
+    let values = found.iter().filter_map(|candidate| candidate.get_value().to_str());
+    Some(values.filter_map(|value| Some(format!("{}\n", value.strip_prefix(kept)?))).collect())
+}
+
+fn build_commands(words: &[String], variables: Variables) -> Command {
+    add_completers(Cli::build_commands(), &Arc::new(Candidates::new(words, variables)))
 }
 
 fn add_completers(command: Command, candidates: &Arc<Candidates>) -> Command {

@@ -117,13 +117,15 @@ fn lay_out_command(command: Command) -> Command {
     }
 }
 
-/// Lists the flags that the command's example uses first in their section, and `--repo` in the
-/// first section.
+/// Lists the flags that the command's example uses first in their section, and `--repo` and
+/// `--cluster` in the first section.
 fn order_by_example(flag: Arg, example: &str) -> Arg {
     let Some(long) = flag.get_long() else { return flag };
     let used: Vec<_> = example.split_whitespace().filter_map(|w| w.strip_prefix("--")).collect();
     match used.iter().position(|name| *name == long) {
-        Some(place) if long == "repo" => flag.help_heading(Reset).display_order(place),
+        Some(place) if long == "repo" || long == "cluster" => {
+            flag.help_heading(Reset).display_order(place)
+        }
         Some(place) => flag.display_order(place),
         None => {
             let place = used.len() + flag.get_display_order();

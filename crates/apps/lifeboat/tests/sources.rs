@@ -291,7 +291,7 @@ fn mark_is_never_reduced_to_its_base_backup() {
     sources.assert_point("--repo second", "calm", Ok(14));
 
     sources.run("verify --all --repo repo").ok();
-    let segment = find_file(&sources.dir.path().join("repo"), "00000000000000000005-").unwrap();
+    let segment = find_file(&sources.dir.path().join("repo"), "00000000000000000006-").unwrap();
     let mut bytes = fs::read(&segment).unwrap();
     bytes[20] ^= 1;
     fs::write(segment, bytes).unwrap();

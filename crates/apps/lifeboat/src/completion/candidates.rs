@@ -27,13 +27,7 @@ pub(super) struct Candidates {
 }
 
 impl Candidates {
-    pub(super) fn of_process(variables: Variables) -> Self {
-        // Only bash has this, and its list of words is also split at `:` and `=`.
-        let line = variables.text("COMP_LINE");
-        let words = line.as_deref().and_then(shlex::split).unwrap_or_else(|| {
-            let words = std::env::args_os().skip_while(|word| word != "--").skip(1);
-            words.map(|word| word.to_string_lossy().into_owned()).collect()
-        });
+    pub(super) fn new(words: &[String], variables: Variables) -> Self {
         Self { context: resolve_context(words, variables) }
     }
 
@@ -51,11 +45,11 @@ impl Candidates {
 
 /// Keeps the subcommand, and the flags that select a repository or a cluster. The rest of
 /// the line may not be valid yet.
-fn resolve_context(words: Vec<String>, variables: Variables) -> Option<CommandContext> {
+fn resolve_context(words: &[String], variables: Variables) -> Option<CommandContext> {
     let mut commands = Cli::build_commands().ignore_errors(true);
     let mut command = &commands;
     let mut kept = vec!["lifeboat".to_owned()];
-    let mut words = words.into_iter().skip(1);
+    let mut words = words.iter().skip(1).cloned();
     while let Some(word) = words.next() {
         if let Some(below) = command.find_subcommand(&word) {
             command = below;

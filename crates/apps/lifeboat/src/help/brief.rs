@@ -43,6 +43,7 @@ fn shorten(flag: Arg, example: &str) -> Arg {
         flag.is_positional() || is_common || example.split_whitespace().any(is_in_example);
     let is_hidden = flag.is_hide_set() || !is_shown;
     let help = flag.get_help().map(ToString::to_string).unwrap_or_default();
-    let summary = help.split(" [env:").next().unwrap_or_default().to_owned();
+    // Defaults and variables follow in brackets.
+    let summary = help.split(" [").next().unwrap_or_default().to_owned();
     super::shorten_flag(flag).help(summary).help_heading(Reset).hide(is_hidden)
 }

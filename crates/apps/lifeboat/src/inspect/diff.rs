@@ -85,6 +85,12 @@ impl FromStr for AgainstArg {
 impl DiffArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
         self.view.check_target(self.selection.to_selection().target.as_deref())?;
+        if let AgainstArg::Point(RestorePoint::Backup(name)) = &self.against
+            && !context.has_repository()
+        {
+            let help = "pass `live`, a point such as latest, revision:N or time:1h, or a snapshot; a backup's name needs --repo";
+            return Err(Failure::usage(format!("--against {name}: no such file"), help));
+        }
         block_on(async {
             let (view, other) = self.open_views(context).await?;
             let cluster = view.point().map(|point| &point.access.cluster);

@@ -77,7 +77,7 @@ pub(super) struct ProgramArgs {
 /// For the commands that can find the hosts themselves.
 pub(super) fn make_file_optional(file: clap::Arg) -> clap::Arg {
     file.required(false)
-        .help("Cluster file, snapshot file, or a backup as for --at [default: find the hosts in the backups]")
+        .help("Cluster file, snapshot file or backup [default: find the hosts in the backups]")
 }
 
 impl ClusterArgs {

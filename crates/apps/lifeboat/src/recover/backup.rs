@@ -63,7 +63,7 @@ pub(super) struct BackupArgs {
     backup: Option<String>,
 
     /// Point in time: latest, revision:N, time:TIME, mark:NAME, before-delete:KEY,
-    /// before:KEY@REVISION or a backup's name, prefix or pin
+    /// before:KEY@REVISION or a backup name
     ///
     /// With --from-member: revision:N, time:TIME, before-delete:KEY or before:KEY@REVISION.
     #[arg(long, value_name = "POINT")]

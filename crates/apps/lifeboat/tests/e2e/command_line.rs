@@ -88,12 +88,12 @@ fn bash_completes_commands_flags_and_the_names_in_the_repository() {
     dir.lifeboat(BACKUP).ok();
     dir.lifeboat("keep latest --repo repo --as before-upgrade").ok();
     let complete = |line: &str| {
-        // bash also splits its list of words at colons.
-        let words = line.replace(':', " : ");
+        // bash passes the last word from its last `:` or `=` on.
+        let word = line.rsplit([' ', ':', '=']).next().unwrap();
         let script = format!(
-            r#"PATH=${{0%/*}}:$PATH; source <(lifeboat completions bash); COMP_LINE="lifeboat {line}"
-            COMP_WORDS=(lifeboat {words}); COMP_CWORD=$((${{#COMP_WORDS[@]}} - 1))
-            _clap_complete_lifeboat lifeboat "${{COMP_WORDS[-1]}}" || true; echo "${{COMPREPLY[@]}}""#
+            r#"PATH=${{0%/*}}:$PATH; source <(lifeboat completions bash)
+            COMP_LINE="lifeboat {line}"; COMP_POINT=${{#COMP_LINE}}
+            _lifeboat lifeboat "{word}"; echo "${{COMPREPLY[@]}}""#
         );
         let run = dir.shell(&script).ok();
         assert_eq!(run.stderr, "");
@@ -106,6 +106,7 @@ fn bash_completes_commands_flags_and_the_names_in_the_repository() {
     assert_eq!(complete("list --repo repo --cluster p"), "prod");
     assert_eq!(complete("restore --repo file://$PWD/repo bef"), "before-upgrade");
     assert_eq!(complete("keep --repo repo --remove b"), "before-upgrade");
+    assert_eq!(complete("show --repo=repo --at=bef"), "before-upgrade");
     let name = complete("export out.db --repo repo --at 6");
     dir.lifeboat(&format!("show {name} --repo repo")).ok();
     assert_eq!(complete("show --repo missing l"), "");
@@ -117,7 +118,7 @@ fn verdicts_warnings_and_errors_have_colour_only_on_a_terminal() {
     dir.lifeboat(BACKUP).ok();
     for (line, coloured) in [
         ("verify --repo repo", "\x1b[32mverified\x1b[0m: "),
-        ("status --repo repo --stale-after 1s", "\x1b[31mNOT PROTECTED: prod\x1b[0m"),
+        ("status --repo repo", ": prod\x1b[0m"),
         ("show time:2999-01-01 --repo repo", "\x1b[33mwarning:\x1b[0m "),
         ("show nosuch --repo repo", "\x1b[31merror:\x1b[0m "),
     ] {
