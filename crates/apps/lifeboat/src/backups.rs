@@ -30,6 +30,7 @@ pub(crate) use export::ExportArgs;
 pub(crate) use history::HistoryCommand;
 pub(crate) use keep::KeepArgs;
 pub(crate) use list::ListArgs;
+pub(crate) use named::access_without_key;
 pub(crate) use policy::PolicyArgs;
 pub(crate) use prune::PruneArgs;
 pub(crate) use rekey::RekeyArgs;

@@ -304,6 +304,7 @@ impl Cli {
     ) -> Result<CommandContext, Failure> {
         let style = self.choose_style()?;
         let context = CommandContext::resolve(line, self.connection.clone(), variables)?;
+        crate::operand::check(line, &context)?;
         let has_format_flag = self.format_flag().is_some();
         Ok(CommandContext { invoked_as, format: style.format, has_format_flag, style, ..context })
     }

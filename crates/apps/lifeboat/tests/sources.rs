@@ -250,9 +250,14 @@ fn every_form_of_a_name_selects_the_same_data_in_every_command() {
     let sources = Sources::new();
     sources.run(&format!("keep {BACKUP} --as before-v1.30 --repo repo")).ok();
     sources.run("history mark calm --at revision:14 --repo repo").ok();
-    for (name, revision) in
-        [(BACKUP, 4), ("4-2026", 4), ("before-v1.30", 4), ("mark:calm", 14), ("calm", 14)]
-    {
+    for (name, revision) in [
+        (BACKUP, 4),
+        ("4-2026", 4),
+        ("before-v1.30", 4),
+        ("mark:calm", 14),
+        ("calm", 14),
+        ("latest", 30),
+    ] {
         let hash = sources.assert_point("--repo repo", name, Ok(revision)).unwrap();
         let restore = format!("restore {name} --repo repo --data-dir out --bump-revision 0");
         assert_eq!(
@@ -270,7 +275,8 @@ fn every_form_of_a_name_selects_the_same_data_in_every_command() {
         assert_eq!(diff.ok().stdout, "", "{name}");
         for command in ["show", "show --at", "verify", "verify --at"] {
             let printed = sources.run(&format!("{command} {name} --repo repo")).ok().stdout;
-            assert!(printed.contains(BACKUP), "{command} {name}: {printed}");
+            let base = if name == "latest" { "29-20261225T055723Z" } else { BACKUP };
+            assert!(printed.contains(base), "{command} {name}: {printed}");
         }
     }
     let plan = sources.run("recover plan calm --backup repo --platform talos");
@@ -297,6 +303,36 @@ fn mark_is_never_reduced_to_its_base_backup() {
     fs::write(segment, bytes).unwrap();
     sources.run(&format!("verify {BACKUP} --repo repo")).ok();
     sources.run("verify calm --repo repo").code_is(3);
+}
+
+#[test]
+fn name_of_both_a_file_and_a_backup_is_refused() {
+    let sources = Sources::new();
+    sources.run(&format!("keep {BACKUP} --as pinned --repo repo")).ok();
+    fs::write(sources.dir.path().join("c.yaml"), "repositories: [{name: main, url: ./repo}]\n")
+        .unwrap();
+    for name in ["pinned", "m", "latest", "unrelated"] {
+        fs::copy(fixture("3.5.16/final.db"), sources.dir.path().join(name)).unwrap();
+        sources.run(&format!("restore ./{name} -n --config c.yaml")).ok();
+        for command in ["restore -n", "log", "diff --against"] {
+            let run = sources.run(&format!("{command} {name} --config c.yaml"));
+            assert_eq!(run.stderr.contains("is ambiguous"), name != "unrelated", "{run}");
+        }
+    }
+    sources.run("recover run pinned --backup repo -n").code_is(2).stderr_has(&["./pinned"]);
+}
+
+#[test]
+fn word_that_selects_nothing_is_refused_without_a_guess_or_a_secret() {
+    let sources = Sources::new();
+    // The backups are those of revisions 4 and 29.
+    sources.run("restore 2 --repo repo").code_is(1).stderr_has(&["revision:N"]);
+    sources.run("restore m --at latest --repo repo").code_is(2).stderr_has(&["only one"]);
+    for command in ["restore", "show", "drill", "log", "export x.db --at"] {
+        let refused =
+            sources.run(&format!("{command} AGE-SECRET-KEY-1QQQQ --repo repo")).code_is(2);
+        assert!(!refused.stderr.contains("QQQQ"), "{refused}");
+    }
 }
 
 #[test]

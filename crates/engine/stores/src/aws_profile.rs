@@ -46,7 +46,8 @@ impl AwsVariables<'_> {
 
     pub(crate) fn profile_name(self, location: &BucketLocation) -> String {
         let named = location.setting("profile").map(str::to_owned);
-        named.or_else(|| self.get("AWS_PROFILE")).unwrap_or_else(|| "default".to_owned())
+        let variable = || self.get("AWS_PROFILE").or_else(|| self.get("AWS_DEFAULT_PROFILE"));
+        named.or_else(variable).unwrap_or_else(|| "default".to_owned())
     }
 
     /// As in the AWS CLI, keys in variables take precedence over `AWS_PROFILE`, but not over a
@@ -204,6 +205,11 @@ pub(crate) fn read_profile_options(
     let files = AwsFiles::read(variables).map_err(unusable)?;
     let name = variables.profile_name(location);
     let profile = files.profile(&name);
+    if !is_located && profile.sections.is_empty() && name != "default" {
+        return Err(unusable(
+            profile.describe("not found in a readable AWS config or credentials file"),
+        ));
+    }
     let endpoint = match has_endpoint {
         true => None,
         false => profile.endpoint("s3", variables).map_err(unusable)?,

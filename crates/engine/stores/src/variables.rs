@@ -25,6 +25,7 @@ const S3: ProviderVariables = ProviderVariables {
     ],
     local: &[
         "AWS_PROFILE",
+        "AWS_DEFAULT_PROFILE",
         "AWS_SHARED_CREDENTIALS_FILE",
         "AWS_CONFIG_FILE",
         "AWS_ROLE_ARN",
@@ -150,6 +151,7 @@ pub fn find_redirecting_variable(
             "AWS_ENDPOINT_URL",
             "AWS_IGNORE_CONFIGURED_ENDPOINT_URLS",
             "AWS_PROFILE",
+            "AWS_DEFAULT_PROFILE",
             "AWS_CONFIG_FILE",
             "AWS_SHARED_CREDENTIALS_FILE",
         ],

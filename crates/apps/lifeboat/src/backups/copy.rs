@@ -6,7 +6,7 @@ use super::{
     history::rewritten::report_copied,
     known,
     list::{unreadable_failure, warn_fallen},
-    named::{BackupNames, NamedBackups},
+    named::{BackupNames, NamedBackups, list_rival_backups},
     period::PeriodArgs,
 };
 use crate::context::flags;
@@ -127,6 +127,9 @@ impl CopyArgs {
                 require_acceptance(&list_skipped(&listing, &targets))?;
                 if targets.contains(&Target::Newest) {
                     add_other_lines(&listing, &mut ids);
+                    let mut rivals = list_rival_backups(&from, &cluster).await;
+                    rivals.retain(|id| !ids.contains(id));
+                    ids.extend(rivals);
                     warn_fallen(
                         listing.fallen_revision(Timestamp::now()).as_ref(),
                         &listing.cluster,

@@ -2,7 +2,7 @@
 
 use super::{
     list::warn_fallen,
-    named::{BackupNames, only_one},
+    named::{BackupNames, list_rival_backups, only_one},
 };
 use crate::context::flags;
 use crate::{
@@ -10,6 +10,7 @@ use crate::{
     loss::require_acceptance,
     output::{self, Format},
     report::{Exit, Failure, help},
+    selection::suggest,
     source_args::is_point,
 };
 use advice::{KnownLoss, advise};
@@ -17,6 +18,7 @@ use jiff::Timestamp;
 use repository::{
     BackupId, ClusterName, Repository,
     keep::{Pin, PinName},
+    listing::Target,
 };
 use serde::Serialize;
 
@@ -111,6 +113,10 @@ impl KeepArgs {
         let listing = repository.backups_near(cluster, target, Timestamp::now()).await?;
         let found = listing.find_to_protect(target, Timestamp::now())?;
         require_acceptance(listing.find_skipped(target, &found).as_slice())?;
+        // After a loss that the backups show, `latest` is the running cluster's data, with a note.
+        if *target == Target::Newest && found.fallen.is_none() {
+            refuse_several_timelines(repository, cluster).await?;
+        }
         warn_fallen(found.fallen.as_ref(), &listing.cluster);
         let backup = found.backup;
         let by = context.variables.text("USER");
@@ -120,6 +126,22 @@ impl KeepArgs {
         let done = Done { cluster, pin: name.to_string(), name: Some(backup.id()) };
         done.tell(context.format, &format!("{} of {cluster} is pinned as {name}", backup.id()))
     }
+}
+
+async fn refuse_several_timelines(
+    repository: &Repository,
+    cluster: &ClusterName,
+) -> Result<(), Failure> {
+    let rivals = list_rival_backups(repository, cluster).await;
+    if rivals.is_empty() {
+        return Ok(());
+    }
+    let names = Vec::from_iter(rivals.iter().map(|id| id.to_short())).join(" or ");
+    Err(Failure::new(
+        Exit::Refused,
+        format!("{cluster} has several open timelines, so `latest` could be {names}"),
+        suggest("name the backup; `lifeboat status` describes the timelines"),
+    ))
 }
 
 async fn list(

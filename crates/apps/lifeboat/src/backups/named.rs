@@ -74,12 +74,7 @@ impl BackupNames {
         repository: &Repository,
         cluster: &ClusterName,
     ) -> Result<NamedBackups, Failure> {
-        let access = HistoryAccess {
-            repository: repository.clone(),
-            cluster: cluster.clone(),
-            identities: Identities::none(),
-            spool_dir: std::env::temp_dir(),
-        };
+        let access = access_without_key(repository, cluster);
         let mut named = NamedBackups { targets: Vec::new(), later_marks: Vec::new() };
         for point in self.points() {
             let point = access.resolve_name(point).await?;
@@ -102,4 +97,27 @@ impl BackupNames {
         }
         Ok(named)
     }
+}
+
+/// The last backup of each open timeline, if there are several. After a rollback, only history
+/// shows that the latest backup is not of the data that the cluster has.
+pub(super) async fn list_rival_backups(
+    repository: &Repository,
+    cluster: &ClusterName,
+) -> Vec<BackupId> {
+    let access = access_without_key(repository, cluster);
+    let latest = access.choose_point(&RestorePoint::Latest, Timestamp::now(), &|_| {}).await;
+    // Backups can be pinned and copied while history is unreadable.
+    let several = latest.ok().and_then(|latest| latest.several_lines);
+    several.iter().flat_map(|several| &several.lines).map(|line| line.backup).collect()
+}
+
+/// Enough to find backups and marks by their names.
+pub(crate) fn access_without_key(repository: &Repository, cluster: &ClusterName) -> HistoryAccess {
+    HistoryAccess::new(
+        repository.clone(),
+        cluster.clone(),
+        Identities::none(),
+        std::env::temp_dir(),
+    )
 }

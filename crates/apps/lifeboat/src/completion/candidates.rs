@@ -7,7 +7,7 @@ use crate::{
 };
 use clap::FromArgMatches;
 use clap_complete::CompletionCandidate;
-use repository::{ClusterName, Repository};
+use repository::{Repository, listing::ListedBackup};
 use std::{sync::mpsc, time::Duration};
 
 /// The shell does not respond while it waits.
@@ -38,8 +38,10 @@ impl Candidates {
         // A thread, because reading a file can block too.
         std::thread::spawn(move || sender.send(runtime::block_on(list_names(&context, kind))));
         let names = receiver.recv_timeout(TIMEOUT).ok().and_then(Result::ok).unwrap_or_default();
-        let matching = names.into_iter().filter(|name| name.starts_with(typed));
-        matching.map(CompletionCandidate::new).collect()
+        // Longer forms of a name are offered only once the user has started to type them.
+        let forms =
+            names.iter().filter_map(|forms| forms.iter().find(|form| form.starts_with(typed)));
+        forms.map(CompletionCandidate::new).collect()
     }
 }
 
@@ -64,7 +66,7 @@ fn resolve_context(words: &[String], variables: Variables) -> Option<CommandCont
         // `recover` also takes a repository with --backup.
         let flag = if flag == "--backup" { "--repo" } else { flag };
         if !value.is_empty() {
-            kept.push(format!("{flag}={}", expand_home(&value)));
+            kept.push(format!("{flag}={}", expand(&value)));
         }
     }
     let matches = commands.try_get_matches_from_mut(kept).ok()?;
@@ -74,42 +76,41 @@ fn resolve_context(words: &[String], variables: Variables) -> Option<CommandCont
 }
 
 /// A shell passes the words as they are typed.
-fn expand_home(word: &str) -> String {
+fn expand(word: &str) -> String {
+    let word = shlex::split(word).map_or_else(|| word.to_owned(), |parts| parts.join(" "));
     match word.strip_prefix("~/").zip(std::env::home_dir()) {
         Some((rest, home)) => home.join(rest).display().to_string(),
-        None => word.to_owned(),
+        None => word,
     }
 }
 
-async fn list_names(context: &CommandContext, kind: Kind) -> Result<Vec<String>, Failure> {
+/// The ways to write one name, shortest first.
+type Forms = Vec<String>;
+
+async fn list_names(context: &CommandContext, kind: Kind) -> Result<Vec<Forms>, Failure> {
     if kind == Kind::Repository {
         let config = context.config.usable_settings().or_else(|| context.config.host_settings());
         let sections = config.into_iter().flat_map(|config| &config.repositories);
-        return Ok(sections.map(|section| section.name.clone()).collect());
+        return Ok(sections.map(|section| vec![section.name.clone()]).collect());
     }
     // Listing needs no key.
     let repository = Repository::open(context.repository()?.store).await?;
     if kind == Kind::Cluster {
-        return Ok(repository.clusters().await?.iter().map(ToString::to_string).collect());
+        let clusters = repository.clusters().await?;
+        return Ok(clusters.iter().map(|cluster| vec![cluster.to_string()]).collect());
     }
     let cluster = context.select_cluster(&repository).await?;
     let pins = repository.read_pins(&cluster).await?.pins;
-    let pins = pins.iter().map(|(name, _)| name.to_string());
-    if kind == Kind::Pin {
-        return Ok(pins.collect());
+    let mut names: Vec<_> = pins.iter().map(|(name, _)| vec![name.to_string()]).collect();
+    if kind == Kind::Backup {
+        let (marks, listing) = futures::try_join!(
+            repository.list_marks(&cluster),
+            repository.backups_by_index(&cluster)
+        )?;
+        let ids = listing.backups.iter().map(ListedBackup::id);
+        names.push(vec!["latest".to_owned()]);
+        names.extend(marks.iter().map(|mark| vec![mark.to_string(), format!("mark:{mark}")]));
+        names.extend(ids.map(|id| vec![id.to_short(), id.to_string()]));
     }
-    let mut names = vec!["latest".to_owned()];
-    names.extend(pins);
-    names.extend(list_marks_and_backups(&repository, &cluster).await?);
     Ok(names)
-}
-
-async fn list_marks_and_backups(
-    repository: &Repository,
-    cluster: &ClusterName,
-) -> Result<Vec<String>, Failure> {
-    let (marks, listing) =
-        futures::try_join!(repository.list_marks(cluster), repository.backups_by_index(cluster))?;
-    let backups = listing.backups.iter().map(|backup| backup.id().to_short());
-    Ok(marks.iter().map(ToString::to_string).chain(backups).collect())
 }

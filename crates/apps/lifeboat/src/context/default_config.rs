@@ -53,7 +53,13 @@ pub(super) fn select(
     if uses_default && config.file().is_none() {
         config.select(DEFAULT_FILE.as_ref(), Origin::Fallback);
     }
-    if uses_default || destination.is_none() && names_configured_url(line, repos, &config) {
+    // The host's repositories are searched for a backup with the name of that path.
+    let searches_default = config.file().is_none()
+        && repos.is_empty()
+        && crate::operand::find_bare_path(line).is_some()
+        && config.host_settings().is_some();
+    let has_own_store = destination.is_none() && names_configured_url(line, repos, &config);
+    if uses_default || searches_default || has_own_store {
         apply_service_variables(&mut config, variables, destination.as_deref())?;
     }
     Ok(config)

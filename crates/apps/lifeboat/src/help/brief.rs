@@ -18,8 +18,8 @@ fn lay_out_command(command: Command) -> Command {
         false => "{all-args}".to_owned(),
     };
     let template = format!(
-        "{{about}}\n\n{{usage-heading}} {{usage}}\n\n{body}\n\n\
-         {header}Example:{header:#}\n{example}\n\nFor the details and all flags, use --help."
+        "{{about}}\n{{usage-heading}} {{usage}}\n\n{body}\n\n\
+         {header}Example:{header:#}\n{example}\nFor the details and all flags, use --help."
     );
     let help = Arg::new("help").short('h').long("help").action(clap::ArgAction::Help).hide(true);
     command

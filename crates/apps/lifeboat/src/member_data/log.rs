@@ -184,8 +184,8 @@ impl LogArgs {
         let point =
             self.source.to_str().filter(|_| context.has_repository() && !self.source.exists());
         let (snapshot, made) = match point.and_then(|point| point.parse().ok()) {
-            // Unlike `--at latest`, this has always meant the latest backup, without history.
-            Some(RestorePoint::Latest) => {
+            // The manual defines this word as the latest backup, without history.
+            Some(RestorePoint::Latest) if point == Some("newest") => {
                 let backups = RepositoryBackups { context: context.clone(), spool };
                 let (snapshot, manifest) = backups.fetch_backup(&Target::Newest)?;
                 (snapshot, Some(manifest.finished))

@@ -107,6 +107,7 @@ fn bash_completes_commands_flags_and_the_names_in_the_repository() {
     assert_eq!(complete("restore --repo file://$PWD/repo bef"), "before-upgrade");
     assert_eq!(complete("keep --repo repo --remove b"), "before-upgrade");
     assert_eq!(complete("show --repo=repo --at=bef"), "before-upgrade");
+    assert!(complete("show --repo repo 00").starts_with("00000000000000000600-"));
     let name = complete("export out.db --repo repo --at 6");
     dir.lifeboat(&format!("show {name} --repo repo")).ok();
     assert_eq!(complete("show --repo missing l"), "");

@@ -112,6 +112,11 @@ fn data_that_was_rolled_back_is_neither_protection_nor_the_latest_point() {
     let status = Run::of(&mut command("status")).code_is(1);
     assert!(status.stdout.contains("backup_stale"), "{status}");
     recover().code_is(5).stderr_has(&["two open timelines", "preceded a restore"]);
+    // The latest backup has the data that was rolled back.
+    Run::of(command("keep").args(["latest", "--as", "good"])).code_is(5);
+    let second = tempfile::tempdir().unwrap();
+    let copied = Run::of(command("copy").args(["latest", "--to"]).arg(second.path())).done();
+    assert_eq!(copied.stdout.matches("copied ").count(), 2, "{copied}");
 
     scene.write_generation("current");
     back_up();

@@ -361,6 +361,12 @@ fn prefer_last_import(backups: &mut [&ListedBackup]) {
 
 /// Whether the backup has this name, or one that begins so. Zeros in front may be left out.
 pub(super) fn is_called(id: BackupId, name: &str) -> bool {
+    // A plain number may be meant as a revision, so `2` must not select the backup of revision 27.
+    if !name.starts_with('0')
+        && let Ok(revision) = name.parse::<u64>()
+    {
+        return id.at_least() == revision;
+    }
     let short = name.trim_start_matches('0');
     !short.is_empty() && id.to_string().trim_start_matches('0').starts_with(short)
 }

@@ -148,6 +148,19 @@ async fn url_precedes_variables_which_precede_the_profile() {
     }
 }
 
+#[tokio::test]
+async fn either_variable_selects_the_profile() {
+    let config = &format!(
+        "[default]\n{KEYS}\nendpoint_url=http://default\n[profile prod]\n{KEYS}\nendpoint_url=http://prod"
+    );
+    for variables in ["AWS_DEFAULT_PROFILE=prod", "AWS_DEFAULT_PROFILE=default AWS_PROFILE=prod"] {
+        let setup = Setup { variables, config, ..Setup::default() };
+        assert_eq!(setup.call().await.unwrap(), ["prod own us-east-1"]);
+    }
+    let setup = Setup { variables: "AWS_PROFILE=typo", config, ..Setup::default() };
+    assert!(setup.call().await.unwrap_err().contains("\"typo\": not found"));
+}
+
 /// The CLI would use the profile in all of these cases.
 #[tokio::test]
 async fn profile_never_moves_a_store_that_has_other_credentials() {
