@@ -1,8 +1,8 @@
 //! The layout of `--help`: an overview of one screen, and one entry per flag.
 //!
-//! The texts are the doc comments of the argument structs. `-h` has a command's summary, its example
-//! and the flags that most users need. `--help` prints every flag's first paragraph; any further paragraphs appear in the man pages, which are generated from the
-//! commands without this layout.
+//! The texts are the doc comments of the argument structs. `-h` has a command's summary, its
+//! example and the flags that most users need. `--help` prints every flag's first paragraph; any
+//! further paragraphs appear in the man pages, which are generated without this layout.
 
 mod brief;
 

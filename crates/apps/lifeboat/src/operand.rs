@@ -1,7 +1,8 @@
 //! Decides whether an argument is a file or a backup, in the commands that take both.
 //!
-//! In `restore` and `recover`, a backup is rewritten to `--at` before the context is resolved. So the commands that are
-//! printed for other hosts and for a resumed run, which repeat only flags, select the same point.
+//! In `restore` and `recover`, a backup is rewritten to `--at` before the context is resolved. So
+//! the commands that are printed for other hosts and for a resumed run, which repeat only flags,
+//! select the same point.
 
 use crate::{
     backups::access_without_key,
@@ -47,7 +48,7 @@ pub(crate) fn find_bare_path<'a>(line: &CommandLine<'a>) -> Option<&'a str> {
     (is_name && Path::new(word).exists()).then_some(word)
 }
 
-/// Refuses arguments that could select other data than the user means, or that errors must not repeat.
+/// Refuses an argument that is ambiguous, or that is a key, which other errors would repeat.
 pub(crate) fn check(line: &CommandLine<'_>, context: &CommandContext) -> Result<(), Failure> {
     let ids = ["at", "operands", "backup"].into_iter().chain(find_id(line));
     let mut values = ids.flat_map(|id| line.values_of(id));
@@ -61,7 +62,14 @@ pub(crate) fn check(line: &CommandLine<'_>, context: &CommandContext) -> Result<
         let message = format!("{word} is not a file, and --at already selects a backup");
         return Err(Failure::usage(message, "pass only one of them"));
     }
-    let Some(word) = find_bare_path(line) else { return Ok(()) };
+    find_bare_path(line).map_or(Ok(()), |word| refuse_if_also_backup(line, context, word))
+}
+
+fn refuse_if_also_backup(
+    line: &CommandLine<'_>,
+    context: &CommandContext,
+    word: &str,
+) -> Result<(), Failure> {
     let mut context = context.clone();
     // A command that is given a file does not fall back to the default config file.
     if !context.has_repository() && context.config.host_settings().is_some() {

@@ -192,8 +192,8 @@ pub(crate) fn is_point_in(
     }
 }
 
-/// Refuses a point in the place of an input file. It is left there only if the command line allows no
-/// `--at`; see [`crate::operand`].
+/// Refuses a point in the place of an input file. It is left there only if the command line
+/// allows no `--at`; see [`crate::operand`].
 pub(crate) fn refuse_point_operand(argument: &str) -> Result<(), Failure> {
     if !is_point(argument) || Path::new(argument).symlink_metadata().is_ok() {
         return Ok(());

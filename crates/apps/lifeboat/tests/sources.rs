@@ -309,8 +309,12 @@ fn mark_is_never_reduced_to_its_base_backup() {
 fn name_of_both_a_file_and_a_backup_is_refused() {
     let sources = Sources::new();
     sources.run(&format!("keep {BACKUP} --as pinned --repo repo")).ok();
-    fs::write(sources.dir.path().join("c.yaml"), "repositories: [{name: main, url: ./repo}]\n")
-        .unwrap();
+    let config = format!(
+        "clusters: [{{name: prod, endpoints: [a:1], repositories: [main], schedule: '@daily'}}]\n\
+         repositories: [{{name: main, url: {}/repo}}]\n",
+        sources.dir.path().display()
+    );
+    fs::write(sources.dir.path().join("c.yaml"), config).unwrap();
     for name in ["pinned", "m", "latest", "unrelated"] {
         fs::copy(fixture("3.5.16/final.db"), sources.dir.path().join(name)).unwrap();
         sources.run(&format!("restore ./{name} -n --config c.yaml")).ok();

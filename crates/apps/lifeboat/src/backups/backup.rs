@@ -350,7 +350,7 @@ fn select<'a>(context: &CommandContext, setting: &'a Setting<String>) -> &'a [St
 /// What decrypts the file; no passphrase is asked for if age has not encrypted it.
 fn read_identities_for(context: &CommandContext, path: &Path) -> Result<Identities, Failure> {
     let mut head = Vec::new();
-    // A file that cannot be read is told of by who reads all of it.
+    // The import reports a file that cannot be read.
     let _ =
         std::fs::File::open(path).and_then(|file| file.take(AGE_HEAD_BYTES).read_to_end(&mut head));
     let is_age = head.starts_with(b"age-encryption.org/") || head.starts_with(b"-----BEGIN AGE");

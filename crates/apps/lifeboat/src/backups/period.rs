@@ -25,8 +25,8 @@ impl PeriodArgs {
     pub(super) fn period(&self) -> Option<Range<Timestamp>> {
         self.since.or(self.until)?;
         Some(
-            self.since.map_or(Timestamp::MIN, |it| it.0)
-                ..self.until.map_or(Timestamp::MAX, |it| it.0),
+            self.since.map_or(Timestamp::MIN, |moment| moment.0)
+                ..self.until.map_or(Timestamp::MAX, |moment| moment.0),
         )
     }
 }

@@ -108,7 +108,7 @@ fn a_plan_says_from_where_for_whom_and_what_room_it_takes_and_does_nothing() {
 
     let json = repo.run(restore.iter().chain(&["-w", "json"])).ok().json();
     assert_eq!(json["initial_cluster"], peers);
-    assert_eq!(json["data_dirs"][1]["data_dir"], text(&m2));
+    assert_eq!(json["members"][1]["data_dir"], text(&m2));
     assert_eq!(json["problems"].as_array().unwrap().len(), 0);
     // The snapshot is unpacked beside the directories of both members.
     let (needed, bytes) = (&json["rooms"][0]["needed_bytes"], &json["manifest"]["db"]["bytes"]);

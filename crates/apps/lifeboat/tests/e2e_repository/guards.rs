@@ -276,7 +276,7 @@ fn words_that_mean_nothing_are_refused_and_those_that_people_write_are_taken() {
     backup(&["--cluster", "prod", "--wait", "1d"]).ok();
     backup(&["--cluster", "prod", "--wait=-5m"]).code_is(2).stderr_has(&["1h30m or 2d"]);
     backup(&["--cluster", "lifeboat.json"]).code_is(2).stderr_has(&["is reserved"]);
-    for point in ["revision:-1", "revision:0", "mark:a"] {
+    for point in ["revision:-1", "revision:0", "before-delete:a"] {
         repo.run(["show", point]).code_is(2).stderr_has(&["revision:N", "time:2026-11-22T"]);
     }
     repo.run(["show", "time:yesterday"]).code_is(2).stderr_has(&["time of day", "write 'time:"]);

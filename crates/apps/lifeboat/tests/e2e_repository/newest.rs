@@ -16,10 +16,10 @@ fn old_data_that_are_saved_late_are_neither_restored_nor_do_they_push_out_newer_
     let data = folder.path().join("data");
     let restore = ["restore", "--data-dir", text(&data), "--dry-run"];
     let plan = repo.run(restore).ok();
-    assert!(plan.stdout.contains(&format!("restoring {newer}")), "{plan}");
+    assert!(plan.stdout.contains(&format!("would restore {newer}")), "{plan}");
     assert!(plan.stdout.contains("has fallen") && plan.stdout.contains(&older), "{plan}");
     let named = repo.run(restore.iter().chain(&["--at", &older])).ok();
-    assert!(named.stdout.contains(&format!("restoring {older}")), "{named}");
+    assert!(named.stdout.contains(&format!("would restore {older}")), "{named}");
     assert!(named.stdout.contains("has fallen") && named.stdout.contains(&newer), "{named}");
     repo.run(["list"]).ok().stderr_has(&["note: the revision has fallen", "--first-after-reset"]);
     repo.run(["show"]).ok().stderr_has(&["note: the revision has fallen"]);
