@@ -319,7 +319,7 @@ pub(crate) fn run(invoked_as: InvokedAs) -> ExitCode {
     crate::selection::record(&line, &variables);
     crate::loss::record_policy(cli.accept_loss);
     let context = match cli.resolve_context(&line, invoked_as, variables) {
-        Ok(context) => context,
+        Ok(context) => CommandContext { arguments: arguments.clone(), ..context },
         Err(failure) => return ExitCodes::Lifeboat.report(&failure),
     };
     let codes = cli.command.exit_codes(invoked_as, context.style.release);

@@ -32,7 +32,7 @@ use crate::{
 use ::repository::ClusterName;
 use connection::ConnectionArgs;
 use std::{
-    ffi::OsStr,
+    ffi::{OsStr, OsString},
     path::{Path, PathBuf},
 };
 
@@ -81,6 +81,8 @@ pub(crate) struct CommandContext {
     pub(crate) clusters: Setting<String>,
     pub(crate) keys: Keys,
     pub(crate) variables: Variables,
+    /// The command line, for a command that repeats it. A backup operand has become `--at`.
+    pub(crate) arguments: Vec<OsString>,
 }
 
 impl CommandContext {
@@ -103,6 +105,7 @@ impl CommandContext {
             clusters: Setting::new(line.texts("cluster"), variables.text("LIFEBOAT_CLUSTER")),
             keys: Keys::resolve(line, &variables)?,
             variables,
+            arguments: Vec::new(),
         })
     }
 

@@ -109,7 +109,7 @@ impl DoctorArgs {
         if self.answer {
             return answer();
         }
-        let mut doctor = self.prepare(context, repeat_command())?;
+        let mut doctor = self.prepare(context, repeat_command(context))?;
         let outcome = block_on(doctor.run())?;
         if context.format == Format::Json {
             output::print_result(&output::to_json_line(&outcome))?;
@@ -406,9 +406,10 @@ fn answer() -> Result<(), Failure> {
 }
 
 /// This command line, without passwords and without the flags that only concern this run.
-fn repeat_command() -> String {
+fn repeat_command(context: &CommandContext) -> String {
     let mut words = vec!["lifeboat".to_owned()];
-    let mut arguments = std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned());
+    let mut arguments =
+        context.arguments.iter().skip(1).map(|word| word.to_string_lossy().into_owned());
     while let Some(word) = arguments.next() {
         let (flag, value) =
             word.split_once('=').map_or((&*word, None), |(flag, it)| (flag, Some(it)));

@@ -233,6 +233,7 @@ impl NewClusterArgs {
     /// Plans the cluster from the members in the snapshot, and prints its notes.
     pub(crate) fn plan_cluster_of_snapshot(
         &self,
+        context: &CommandContext,
         point: &CheckedPoint,
         pinned: Option<PinnedPoint>,
     ) -> Result<PlannedCluster, Failure> {
@@ -243,7 +244,7 @@ impl NewClusterArgs {
             info_line!("note: using the members from the snapshot: {}", planned.initial_cluster());
         }
         planned.notes.iter().for_each(|note| info_line!("note: {note}"));
-        self.check_same_on_each_host(&planned, pinned)?;
+        self.check_same_on_each_host(context, &planned, pinned)?;
         Ok(planned)
     }
 
@@ -266,7 +267,7 @@ impl NewClusterArgs {
         let point = point.check(print_finding)?;
         let survey = point.snapshot.survey();
         let (bump, pinned) = self.settle_bump(floor, pinned, survey.revision(), bump)?;
-        let mut planned = self.plan_cluster_of_snapshot(&point, pinned)?;
+        let mut planned = self.plan_cluster_of_snapshot(context, &point, pinned)?;
         planned.request.bump = bump;
         let mut undone = UndoneSummary::default();
         if let Some(lookup) = undone_lookup {

@@ -306,6 +306,27 @@ fn mark_is_never_reduced_to_its_base_backup() {
 }
 
 #[test]
+fn command_for_each_host_runs_as_printed_if_the_point_was_an_operand() {
+    let sources = Sources::new();
+    let refused = sources.run(&format!("restore m --repo repo --name m1 {MEMBERS}")).code_is(5);
+    let printed = refused.stderr.lines().last().unwrap();
+    let (_, arguments) = printed.trim().split_once(' ').unwrap();
+    sources.run(&arguments.replace('\'', "")).ok();
+}
+
+#[test]
+fn pin_selects_its_copy_and_reserved_words_name_nothing_else() {
+    let sources = Sources::new();
+    sources.run(&format!("keep {BACKUP} --as pinned --repo repo")).ok();
+    sources.run("copy pinned --to second --repo repo").ok();
+    sources.assert_point("--repo second", "pinned", Ok(4));
+    for word in ["latest", "newest", "random", "history", "live"] {
+        sources.run(&format!("keep {BACKUP} --as {word} --repo repo")).code_is(2);
+        sources.run(&format!("history mark {word} --at revision:14 --repo repo")).code_is(2);
+    }
+}
+
+#[test]
 fn name_of_both_a_file_and_a_backup_is_refused() {
     let sources = Sources::new();
     sources.run(&format!("keep {BACKUP} --as pinned --repo repo")).ok();

@@ -3,7 +3,8 @@
 use crate::{
     Doubt, HistoryAccess, HistoryError, RestorePoint, Severity,
     doubts::{
-        describe_gaps, find_old_auth, find_unreadable_backup, find_vanished_history, list_doubts,
+        describe_gaps, find_cut_off_history, find_old_auth, find_unreadable_backup,
+        find_vanished_history, list_doubts,
     },
     other_timelines::Candidates,
 };
@@ -323,6 +324,7 @@ impl HistoryAccess {
         self.check_time(point, &mut chosen, (catalog, listing), now, warn).await?;
         find_unreadable_backup(point, &chosen, listing).into_iter().for_each(warn);
         find_vanished_history(point, &chosen, (catalog, listing)).into_iter().for_each(warn);
+        find_cut_off_history(point, &chosen, (catalog, listing)).into_iter().for_each(warn);
         find_old_auth(point, &chosen).into_iter().for_each(warn);
         self.describe_other_keys(&chosen, catalog)
             .await

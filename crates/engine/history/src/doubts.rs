@@ -2,9 +2,12 @@
 
 use crate::{ChosenPoint, HistoryAccess, RestorePoint};
 use data_dir::HistoryPoint;
+use jiff::Timestamp;
 use repository::{
     BackupId,
-    history::{HistoryCatalog, HistoryStatus, RevisionRange, TimelineHistory, TimelineStatus},
+    history::{
+        HistoryCatalog, HistoryStatus, RevisionRange, TimelineHistory, TimelineStatus, Verdict,
+    },
     listing::Listing,
 };
 use std::fmt;
@@ -137,6 +140,36 @@ pub(crate) fn find_vanished_history(
     let end =
         ends.max().filter(|end| *point == RestorePoint::Latest && *end > chosen.revision())?;
     Some(Doubt::loss(format!("history had reached revision {end}, but its segments are missing")))
+}
+
+/// Reports history after the point's backup, if a damaged or missing segment spans that backup.
+/// No replay starts there, so [`list_doubts`] sees no gap.
+pub(crate) fn find_cut_off_history(
+    point: &RestorePoint,
+    chosen: &ChosenPoint,
+    (catalog, listing): (&HistoryCatalog, &Listing),
+) -> Option<Doubt> {
+    let until = match point {
+        _ if chosen.replay.is_some() => return None,
+        RestorePoint::Latest => Timestamp::MAX,
+        RestorePoint::Past(HistoryPoint::Time(time)) => *time,
+        _ => return None,
+    };
+    let revision = chosen.revision();
+    let is_cut_off = |timeline: &&TimelineHistory| {
+        let mut unusable = timeline.ranges_with(Verdict::Damaged);
+        unusable.extend(timeline.list_gaps());
+        unusable.iter().any(|range| (range.after..range.last).contains(&revision))
+            && timeline.bases(listing).iter().any(|base| base.id() == chosen.backup.id())
+    };
+    let segments =
+        catalog.timelines.iter().filter(is_cut_off).flat_map(|timeline| &timeline.segments);
+    let recorded = segments.filter(|segment| segment.name.from <= until);
+    let end =
+        recorded.map(|segment| segment.name.revisions.last).max().filter(|end| *end > revision)?;
+    Some(Doubt::loss(format!(
+        "history had reached revision {end}, but it is damaged or missing after revision {revision}"
+    )))
 }
 
 /// Reports users and roles that changed between the base and the point. No watch shows them, so a

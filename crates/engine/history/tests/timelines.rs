@@ -12,7 +12,7 @@ use history::HistoryAccess;
 use jiff::Timestamp;
 use repository::{
     BackupId, Repository,
-    history::{AuthState, Block, BlockIndex, TimelineId, TimelineStart},
+    history::{AuthState, Block, BlockIndex, RevisionRange, TimelineId, TimelineStart, Verdict},
     prune::{PruneOptions, PrunePlan},
     retention::Policy,
 };
@@ -193,6 +193,20 @@ async fn a_timeline_is_left_and_resumed_twice() {
     scene.record(second, 180..230, BUMP + 5).await;
     scene.expect("latest", (2, BUMP + 10), "two open timelines").await;
     scene.expect(&time(147), (1, 108), "timeline 2 was live until").await;
+}
+
+#[tokio::test]
+async fn damage_that_spans_the_latest_backup_is_a_loss() {
+    let scene = Scene::new().await;
+    let timeline = scene.begin("a", 0, 100, 50).await;
+    scene.record(timeline, 0..50, 100).await;
+    scene.back_up("a", 25, 102, 50);
+    let HistoryAccess { repository, cluster, .. } = &scene.access;
+    let stored = repository.history(cluster).await.unwrap().timelines.remove(0);
+    let damaged = RevisionRange { after: Revision(101), last: Revision(103) };
+    repository.note_verdict(cluster, &stored, Verdict::Damaged, damaged).await.unwrap();
+    scene.expect("latest", (0, 102), "history had reached revision 105").await;
+    scene.expect(&time(60), (0, 102), "history had reached revision 105").await;
 }
 
 #[tokio::test]

@@ -68,7 +68,7 @@ pub(crate) struct CopyArgs {
     #[arg(long)]
     no_history: bool,
 
-    /// Also copy pins
+    /// Also copy pins; implied if a backup is named by its pin
     #[arg(long)]
     pins: bool,
 
@@ -140,8 +140,10 @@ impl CopyArgs {
                     failure = failure.or(unreadable_failure(&listing));
                     super::list::warn_unauthenticated(&listing, "was not copied");
                 }
-                let options =
+                let mut options =
                     self.encrypt_plain_backups(context, options.clone(), &listing, &ids)?;
+                // The name that selects a backup here must select its copy too.
+                options.pins |= targets.iter().any(|target| is_pin(&listing, target));
                 let report =
                     unless_interrupted(&interrupt, copy(&from, &to, &cluster, &ids, &options))
                         .await??;
@@ -247,6 +249,10 @@ impl CopyArgs {
             clock: Arc::new(SystemClock::default()),
         })
     }
+}
+
+fn is_pin(listing: &Listing, target: &Target) -> bool {
+    matches!(target, Target::Name(name) if listing.backups.iter().any(|backup| backup.pins.contains(name)))
 }
 
 fn warn_set_aside(report: &CopyReport, destination: &str, cluster: &ClusterName) {

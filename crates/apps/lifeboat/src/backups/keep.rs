@@ -2,7 +2,7 @@
 
 use super::{
     list::warn_fallen,
-    named::{BackupNames, list_rival_backups, only_one},
+    named::{BackupNames, list_rival_backups, only_one, refuse_reserved_name},
 };
 use crate::context::flags;
 use crate::{
@@ -11,7 +11,6 @@ use crate::{
     output::{self, Format},
     report::{Exit, Failure, help},
     selection::suggest,
-    source_args::is_point,
 };
 use advice::{KnownLoss, advise};
 use jiff::Timestamp;
@@ -98,15 +97,12 @@ impl KeepArgs {
         cluster: &ClusterName,
         name: &PinName,
     ) -> Result<(), Failure> {
-        if is_point(&name.to_string()) {
-            let message = format!("{name} already names a restore point, so it cannot be a pin");
-            return Err(Failure::new(Exit::Usage, message, "pass another name to --as"));
-        }
+        refuse_reserved_name(name)?;
         let named = self.backup.resolve(repository, cluster).await?;
         for mark in &named.later_marks {
             let text = format!("{mark}, but a pin selects only the backup");
             let remedy =
-                advise!("use the mark without a pin: `lifeboat prune` keeps all that it needs");
+                advise!("use the mark without a pin: retention keeps all that a mark needs");
             require_acceptance(&[KnownLoss::new(text, remedy)])?;
         }
         let target = &named.targets[0];

@@ -190,7 +190,9 @@ impl RestoreArgs {
         // Only with this form of the point is a number the whole bump.
         let at = Some(RestorePoint::Fixed(manifest.id, revision));
         let pinned = pinned.map(|pinned| PinnedPoint { at, ..pinned });
-        problems.extend(self.new_cluster.check_same_on_each_host(&planned, pinned.clone()).err());
+        problems.extend(
+            self.new_cluster.check_same_on_each_host(context, &planned, pinned.clone()).err(),
+        );
         let (dry_run, margin, undone) =
             (self.new_cluster.dry_run, self.margin(), UndoneSummary::default());
         Ok(Plan { dry_run, point, planned, files, pinned, margin, bump, rooms, undone, problems })
@@ -242,7 +244,7 @@ impl RestoreArgs {
         let checked = loaded.check(print_finding)?;
         warn_of_key_dependencies(&checked, interrupt)?;
         if planned.lacks_members {
-            planned = self.new_cluster.plan_cluster_of_snapshot(&checked, pinned)?;
+            planned = self.new_cluster.plan_cluster_of_snapshot(context, &checked, pinned)?;
         }
         planned.request.bump = bump;
         // Before anything is put in place: whatever is wrong with them is known then.

@@ -1,6 +1,7 @@
 //! Guards a restore that runs once on each host.
 
 use super::{NewClusterArgs, PlannedCluster};
+use crate::context::CommandContext;
 use crate::report::{Exit, Failure};
 use hosts::quote;
 use source::{Drift, PinnedPoint};
@@ -13,6 +14,7 @@ impl NewClusterArgs {
     /// Refuses a request that may give other data on the next host.
     pub(crate) fn check_same_on_each_host(
         &self,
+        context: &CommandContext,
         planned: &PlannedCluster,
         pinned: Option<PinnedPoint>,
     ) -> Result<(), Failure> {
@@ -27,7 +29,7 @@ impl NewClusterArgs {
                 "name the snapshot file, or restore all members at once with --all-members DIR";
             return Err(Failure::new(Exit::Refused, problem, help));
         }
-        let arguments = std::env::args_os().map(|word| word.to_string_lossy().into_owned());
+        let arguments = context.arguments.iter().map(|word| word.to_string_lossy().into_owned());
         let omitted = if at.is_some() { &OMITTED_FLAGS[..] } else { &OMITTED_FLAGS[1..] };
         let command = omit_flags(arguments, omitted).join(" ");
         let at = at.map(|at| format!(" --at {at}")).unwrap_or_default();

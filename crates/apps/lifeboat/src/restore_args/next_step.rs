@@ -14,12 +14,16 @@ pub(super) fn describe(planned: &PlannedCluster) -> String {
     match &planned.request.destination {
         Destination::AllMembers { dir } => format!(
             "stop etcd on all hosts, copy each directory in {} to its member's host, and start \
-             etcd there with it as --data-dir",
+             etcd there with it as --data-dir, and without --wal-dir",
             quote_local_path(dir)
         ),
         Destination::Member { name, data_dir, wal_dir } => {
             let mut flags = format!("--data-dir {}", quote_local_path(data_dir));
-            flags.extend(wal_dir.iter().map(|dir| format!(" --wal-dir {}", quote_local_path(dir))));
+            // With its old WAL, a member starts on the restored data, but cannot write.
+            flags += &match wal_dir {
+                Some(dir) => format!(" --wal-dir {}", quote_local_path(dir)),
+                None => ", and without --wal-dir".to_owned(),
+            };
             let first = match has_several_members {
                 true => "restore the other members from the same point, and stop etcd on all hosts",
                 false => "stop the old etcd",

@@ -174,7 +174,10 @@ fn restore_ends_with_the_next_step_and_a_dry_run_does_not_claim_to_restore() {
     );
     let restored = dir.lifeboat("restore --repo repo --data-dir out -y").ok();
     let last = restored.stderr.lines().last().unwrap();
-    assert!(last.starts_with("next: ") && last.ends_with("--data-dir out"), "{restored}");
+    assert!(
+        last.starts_with("next: ") && last.ends_with("--data-dir out, and without --wal-dir"),
+        "{restored}"
+    );
 }
 
 #[test]

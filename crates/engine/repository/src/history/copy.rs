@@ -97,7 +97,7 @@ impl HistoryCopy<'_> {
             })
             .await?;
             self.note_never_copied(original, &there).await?;
-            self.copy_marks(&originals, &there, copied).await?;
+            self.copy_marks(&originals, &there, revisions, copied).await?;
             match self.delete_merged_parts(original, &there).await {
                 // An archive may refuse to delete. The parts do no harm there.
                 Err(RepositoryError::Store(error)) if error.is_denied() => {}
@@ -228,11 +228,14 @@ impl HistoryCopy<'_> {
         &self,
         originals: &HistoryCatalog,
         there: &TimelineHistory,
+        restorable: RevisionRange,
         copied: &mut CopiedHistory,
     ) -> Result<(), RepositoryError> {
         let runs = there.runs();
         for (name, mark) in originals.marks.iter().filter(|(_, mark)| mark.held_base.is_none()) {
-            if mark.timeline == there.start.id && runs.iter().any(|run| run.reaches(mark.revision))
+            if mark.timeline == there.start.id
+                && restorable.reaches(mark.revision)
+                && runs.iter().any(|run| run.reaches(mark.revision))
             {
                 match self.to.set_mark(self.cluster, name, mark).await {
                     Err(error @ RepositoryError::MarkTaken { .. }) => {

@@ -1,5 +1,6 @@
 use crate::context::flags;
 use crate::{
+    backups::named::refuse_reserved_name,
     context::{CommandContext, block_on},
     encryption_at_rest::EncryptionArgs,
     output::{self, Format},
@@ -44,7 +45,11 @@ pub(crate) struct MarkArgs {
 
 impl MarkArgs {
     pub(super) fn run(self, context: &CommandContext) -> Result<(), Failure> {
-        let (place, name) = (context.repository()?, &self.name);
+        let name = &self.name;
+        if !self.remove {
+            refuse_reserved_name(name)?;
+        }
+        let place = context.repository()?;
         let identities = match self.at.as_ref().is_some_and(history::RestorePoint::names_key) {
             true => place.configured_identities()?,
             false => codec::Identities::none(),
