@@ -1,7 +1,6 @@
 //! `--repo k8s://NAMESPACE/NAME`: the repository of a BackupStore, read through the user's kubeconfig.
 
 use crate::{
-    context::block_on,
     report::{Exit, Failure},
     selection::{BACKUP_STORE_SCHEME, qualify_backup_store},
 };
@@ -80,14 +79,15 @@ impl BackupStoreUrl {
         })
     }
 
-    fn request<T>(
+    fn request<T: Send>(
         &self,
         action: &str,
-        send: impl AsyncFnOnce(KubeClient) -> Result<T, ObjectFailure>,
+        send: impl AsyncFnOnce(KubeClient) -> Result<T, ObjectFailure> + Send,
     ) -> Result<T, Failure> {
         let UserStore { namespace, name, .. } = &self.store;
         let subject = format!("cannot {action} BackupStore {namespace}/{name}");
-        block_on(async move {
+        // A repository is chosen by synchronous code, which a future may have called.
+        runtime::block_on_nested(async move || {
             let client =
                 undelete::api::Client::new(self.kubeconfig.as_deref(), self.context.as_deref())
                     .await

@@ -97,7 +97,7 @@ impl DiffArgs {
             let live = || context.connect_to_cluster_of(cluster);
             let live = other.is_none().then(live).transpose()?;
             let format = context.format;
-            // Comparing blocks.
+            // Comparing blocks, and the runtime must keep running to download encryption keys.
             let compare = tokio::task::spawn_blocking(move || {
                 let against = match live {
                     Some((connector, endpoints)) => {
