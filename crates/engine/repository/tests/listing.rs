@@ -233,9 +233,10 @@ async fn a_backup_is_found_by_revision_time_and_the_beginning_of_its_name() {
     let error = |target: &str| listing.find(&target.parse().unwrap(), now()).unwrap_err();
     assert!(matches!(error("revision:1002"), FindError::AllNewer { oldest, .. } if oldest == old));
     assert!(matches!(error("9"), FindError::NoSuchName { .. }));
+    assert!(matches!(error("200"), FindError::NoSuchName { .. }));
     assert!(matches!(error("0000"), FindError::NoSuchName { .. }));
     place.add(id(2001, days_ago(2)), |_| {});
-    let error = list(&place).await.find(&Target::Name("200".to_owned()), now()).unwrap_err();
+    let error = list(&place).await.find(&Target::Name("0200".to_owned()), now()).unwrap_err();
     assert!(matches!(error, FindError::Ambiguous { ref ids, .. } if ids.len() == 2), "{error}");
     for wrong in ["", "revision:x", "time:yesterday", "mark:x"] {
         assert!(wrong.parse::<Target>().is_err(), "{wrong:?}");

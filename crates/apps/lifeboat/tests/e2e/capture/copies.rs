@@ -64,6 +64,9 @@ fn idle_image_that_runs_next_to_the_original_is_no_loss() {
     write_on(&original, &capture, 3, "during");
     of_image.stop();
     let last = write_on(&original, &capture, 3, "after");
+    // Both captures take a base at once. If the image's is the later one, the original takes another.
+    let is_settled = || run(&original, "restore --all-members other --dry-run").code != Some(5);
+    until("one open timeline", || is_settled().then_some(()), || capture.read_log());
     assert_eq!(plan(&original, "latest").0, last);
 }
 
