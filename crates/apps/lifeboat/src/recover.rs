@@ -38,7 +38,7 @@ use crate::{
     context::CommandContext,
     doctor::{cure_check::print_dry_run, refer_to_cure},
     output,
-    report::{Exit, Failure, help},
+    report::{Exit, Failure},
 };
 use hosts::transfer::{TransferHash, unpack_standard_input};
 use next_commands::NextCommands;
@@ -139,10 +139,10 @@ fn refer_to_other_cure(context: &CommandContext, failure: Failure) -> Failure {
     {
         return refer_to_cure(failure, None, context);
     }
-    if let Some(error @ DiscoveryError::Unreachable { .. }) = failure.error.downcast_ref() {
-        // The cause may be the SSH user, which doctor cannot see.
-        let hint = help(error);
-        return refer_to_cure(failure, Some(&hint), context);
+    if let Some(DiscoveryError::Unreachable { .. }) = failure.error.downcast_ref() {
+        // The first hint is about the SSH user, which doctor cannot see.
+        let hint = failure.help.as_deref().and_then(|help| help.lines().next()).map(str::to_owned);
+        return refer_to_cure(failure, hint.as_deref(), context);
     }
     failure
 }
