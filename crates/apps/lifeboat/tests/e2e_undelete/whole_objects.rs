@@ -113,7 +113,11 @@ fn replicas_return_with_the_removal_of_their_autoscaler(world: &World) {
     let read_replicas = || world.get("scaled", "deploy/web")["spec"]["replicas"].take();
     let add_autoscaler = || {
         world.kubectl("scaled", "autoscale deploy/web --min=1 --max=2");
-        format!("undo {} --yes", latest_id(world, "scaled"))
+        // The undo just before it may be listed first.
+        let listed = world.lifeboat("undo -n scaled -w json").done().stdout;
+        let mut changes = listed.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
+        let creation = changes.find(|change| change["author"] != "lifeboat").unwrap();
+        format!("undo {} --yes", creation["id"].as_str().unwrap())
     };
     world.kubectl("scaled", "scale deploy/web --replicas=3");
     for replicas in [2, 0] {
