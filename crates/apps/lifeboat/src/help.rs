@@ -92,15 +92,11 @@ fn render_names(header: &Style, title: &str, names: &[&str]) -> String {
 
 fn lay_out_command(command: Command) -> Command {
     let description = command.get_long_about().or(command.get_about()).cloned().unwrap_or_default();
-    let header = *command.get_styles().get_header();
-    let body = match command.has_subcommands() {
-        true => format!("{header}Commands:{header:#}\n{{subcommands}}"),
-        false => "{all-args}".to_owned(),
-    };
+    let body = choose_body(&command);
     // A command that never connects has hidden copies of the connection flags.
     let connects = command.get_arguments().all(|flag| flag.get_id() != "endpoints");
     let text = description.to_string();
-    let example = text.split_once("\nExample:\n").map_or("", |(_, example)| example);
+    let example = find_example(&text);
     let laid_out = command
         .help_template(format!(
             "{{before-help}}{{usage-heading}} {{usage}}\n\n{body}{{after-help}}"
@@ -115,6 +111,19 @@ fn lay_out_command(command: Command) -> Command {
         (false, true) => laid_out.after_help(CONNECTION_FOOTER),
         (false, false) => laid_out,
     }
+}
+
+/// The part of a template that lists the subcommands, or else the arguments.
+fn choose_body(command: &Command) -> String {
+    let header = command.get_styles().get_header();
+    match command.has_subcommands() {
+        true => format!("{header}Commands:{header:#}\n{{subcommands}}"),
+        false => "{all-args}".to_owned(),
+    }
+}
+
+fn find_example(description: &str) -> &str {
+    description.split_once("\nExample:\n").map_or("", |(_, example)| example)
 }
 
 /// Lists the flags that the command's example uses first in their section, and `--repo` and

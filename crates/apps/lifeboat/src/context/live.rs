@@ -32,7 +32,6 @@ impl CommandContext {
     /// Uses the connection flags, or without endpoint flags the cluster in the config file.
     pub(crate) fn connect_to_cluster_of(
         &self,
-
         of_source: Option<&ClusterName>,
     ) -> Result<(Connector, Vec<Endpoint>), Failure> {
         let connection = &self.connection;

@@ -11,12 +11,9 @@ pub(super) fn lay_out(root: Command) -> Command {
 
 fn lay_out_command(command: Command) -> Command {
     let description = command.get_long_about().map(ToString::to_string).unwrap_or_default();
-    let example = description.split_once("\nExample:\n").map_or("", |(_, example)| example);
+    let example = super::find_example(&description);
     let header = *command.get_styles().get_header();
-    let body = match command.has_subcommands() {
-        true => format!("{header}Commands:{header:#}\n{{subcommands}}"),
-        false => "{all-args}".to_owned(),
-    };
+    let body = super::choose_body(&command);
     let template = format!(
         "{{about}}\n{{usage-heading}} {{usage}}\n\n{body}\n\n\
          {header}Example:{header:#}\n{example}\nFor the details and all flags, use --help."
