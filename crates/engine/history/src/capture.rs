@@ -184,6 +184,7 @@ impl Capture<'_> {
         loop {
             let (timeline, began) = (start.index.timeline, Instant::now());
             let cluster_id = start.cluster_id;
+            let started_after = start.index.revisions().last;
             self.cluster.take();
             self.recorded.set(Some(timeline));
             let is_resumed = self.started.take() != Some(timeline);
@@ -210,7 +211,7 @@ impl Capture<'_> {
                     sleep(Duration::from_secs(1)).await;
                 }
                 if is_contested {
-                    self.wait_for_rival(cluster_id).await;
+                    self.wait_for_rival(cluster_id, timeline, started_after).await;
                 }
                 self.retry(CaptureActivity::Resume, async || self.find_start(ended.as_ref()).await)
                     .await

@@ -45,6 +45,10 @@ pub enum HistoryError {
     TimelineGone { url: String, number: u32 },
     #[error("{0}, and the other cluster is recording its history under this name")]
     SharedName(SharedName),
+    #[error(
+        "this cluster is an idle copy with older data, and the original is recording timeline {0}"
+    )]
+    IdleCopy(u32),
     #[error("{0}")]
     SeveralLines(Box<SeveralLines>),
     #[error(
@@ -155,7 +159,7 @@ impl HistoryError {
                 advise!("choose an earlier revision from `lifeboat history status`, or the point {} if you want that backup")
                     .about(id.to_string()),
             ),
-            Self::SharedName(_) => (FailureKind::Failed, SharedName::advise()),
+            Self::SharedName(_) | Self::IdleCopy(_) => (FailureKind::Failed, SharedName::advise()),
             Self::Spool { .. } | Self::Build(_) => (
                 FailureKind::Spool,
                 advise!("free up disk space and check the directory's permissions", "use another directory" => SpoolDir),

@@ -114,7 +114,7 @@ impl Capture<'_> {
         Ok(live.start_after(index))
     }
 
-    async fn ask_cluster(&self) -> Result<LiveState, HistoryError> {
+    pub(super) async fn ask_cluster(&self) -> Result<LiveState, HistoryError> {
         let mut candidates =
             etcd_live::choose(&self.job.connector, &self.job.endpoints).await?.candidates;
         let versions = std::collections::BTreeSet::from_iter(
