@@ -3,6 +3,7 @@
 mod comparison;
 mod drills;
 mod errors;
+mod protection;
 mod queue;
 mod requests;
 mod series;
@@ -19,6 +20,9 @@ use comparison::ComparisonState;
 use errors::{OpenErrors, Work};
 use jiff::{SignedDuration, Timestamp};
 use jobs::{Failure, FailureReason, capture::CaptureSummary, verify::VerifyReport};
+#[cfg(test)]
+pub(crate) use protection::Cause;
+pub(crate) use protection::{ALL_CLUSTERS, PlaceProtection, Protection};
 use queue::QueueState;
 pub(crate) use queue::Waiter;
 use repository::{ClusterName, prune::PruneReport};
@@ -128,11 +132,19 @@ pub struct PlaceStatus {
     /// The findings that hooks were sent.
     #[serde(skip)]
     announced: Vec<(FindingKind, Severity)>,
+    /// How many regular looks in a row have found a problem.
+    #[serde(skip)]
+    looks_with_problem: u8,
+    /// Whether the last listing got no response.
+    #[serde(skip)]
+    is_store_away: bool,
 }
 
 /// What the config file specifies for a place.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct PlaceSettings {
+    /// For a watched cluster, the repository in the config file, and the prefix in it.
+    pub(crate) found_at: Option<(String, Option<String>)>,
     pub(crate) expected: Expectations,
     pub(crate) verify_interval: Option<SignedDuration>,
     pub(crate) drill_interval: Option<SignedDuration>,
@@ -241,6 +253,10 @@ impl StatusBoard {
         self.update(cluster, repository, |state| {
             state.evidence.renew(survey.evidence.clone());
             state.figures.create_only = Some(survey.create_only);
+            state.is_store_away = false;
+            if let Some(expected) = &survey.expected {
+                Arc::make_mut(&mut state.settings).expected = expected.clone();
+            }
             if let Some(latest) = survey.evidence.last_backup {
                 state.record_latest(latest);
             }
@@ -448,6 +464,7 @@ impl StatusBoard {
     ) -> bool {
         self.update(cluster, repository, |state| {
             state.is_store_reachable = Some(false);
+            state.is_store_away = failure.reason == FailureReason::StoreUnreachable;
             state.evidence.record_error(failure.error.clone(), failure.advice.clone());
             state.error.record(Work::Survey, Some(failure.with_hint()))
         })

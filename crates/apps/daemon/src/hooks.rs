@@ -1,104 +1,47 @@
-//! What is told to others: an event to a command's standard input, or posted to a URL.
+//! Sends events to commands and webhooks.
 //!
-//! ```json
-//! {"event":"failure","cluster":"prod","repository":"bucket","at":"2026-11-22T02:00:41Z",
-//!  "scheduled_for":"2026-11-22T02:00:00Z","reason":"store-unreachable","error":"…"}
-//! ```
-//!
-//! * A hook has bounded time, and its failure is a line in the log and a count: it never disturbs a backup.
-//! * Events wait in a bounded queue; when a hook is too slow for it, the newest are dropped, and logged as such.
+//! * A hook has bounded time, and its failure is a line in the log and a count: it never disturbs a
+//!   backup.
+//! * Each hook gets its events in order, from a bounded queue. If that is full, new ones are dropped.
+//! * A webhook is retried. A command is retried only for an alarm, because others may do work that
+//!   must not be repeated.
 
-use crate::{board::StatusBoard, metrics::FailedHook};
+pub(crate) mod delivery;
+mod message;
+
+pub use delivery::HookError;
+pub use message::HookMessage;
+
+use crate::{
+    board::{ALL_CLUSTERS, StatusBoard},
+    metrics::FailedHook,
+};
+use delivery::run_hook;
 use etcd_live::one_line;
+use futures::future::join_all;
 use jiff::Timestamp;
-use jobs::plain_command;
-use repository::ClusterName;
-use serde::Serialize;
 use settings::{Hook, HookEvent};
-use std::{process::Stdio, sync::Arc, time::Duration};
-use tokio::{io::AsyncWriteExt, sync::mpsc, time::timeout};
-use units::Revision;
-use userfile::{Secret, command::UserCommand};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+    time::Duration,
+};
+use tokio::{
+    sync::{mpsc, watch},
+    time::{Instant, timeout},
+};
 
 /// Events that may wait for a slow hook. An outage causes several for every cluster at once.
 const QUEUE_EVENTS: usize = 8192;
 
-/// What a hook is told, as JSON and as variables.
-#[derive(Clone, Debug, Serialize)]
-pub struct HookMessage {
-    /// The name of the [`HookEvent`].
-    pub event: &'static str,
-    /// The name of the cluster.
-    pub cluster: String,
-    /// The name of the repository, if the event is of one.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub repository: Option<String>,
-    /// When it happened.
-    pub at: Timestamp,
-    /// The slot of the schedule.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub scheduled_for: Option<Timestamp>,
-    /// The backups that it is about.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub backups: Vec<String>,
-    /// The revision of the backup.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub revision: Option<Revision>,
-    /// Bytes of the snapshot.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub bytes: Option<u64>,
-    /// The kind of failure.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub reason: Option<&'static str>,
-    /// The error and its causes, on one line.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub error: Option<String>,
-}
+/// The pause after the first failed delivery. It doubles up to the maximum.
+const PAUSE_FIRST: Duration = Duration::from_secs(1);
+const PAUSE_MAX: Duration = Duration::from_mins(1);
 
-impl HookMessage {
-    /// An event of which no more is known.
-    pub fn new(occasion: HookEvent, cluster: &str, at: Timestamp) -> Self {
-        Self {
-            event: occasion.name(),
-            cluster: cluster.to_owned(),
-            repository: None,
-            at,
-            scheduled_for: None,
-            backups: Vec::new(),
-            revision: None,
-            bytes: None,
-            reason: None,
-            error: None,
-        }
-    }
-
-    /// An event of a cluster in one repository.
-    pub(crate) fn of_place(
-        occasion: HookEvent,
-        cluster: &ClusterName,
-        repository: &str,
-        at: Timestamp,
-    ) -> Self {
-        Self {
-            repository: Some(repository.to_owned()),
-            ..Self::new(occasion, cluster.as_str(), at)
-        }
-    }
-
-    /// The same for a command that reads no JSON.
-    fn variables(&self) -> impl Iterator<Item = (&'static str, String)> {
-        let backups = (!self.backups.is_empty()).then(|| self.backups.join(" "));
-        let variables = [
-            ("LIFEBOAT_EVENT", Some(self.event.to_owned())),
-            ("LIFEBOAT_CLUSTER", Some(self.cluster.clone())),
-            ("LIFEBOAT_REPOSITORY", self.repository.clone()),
-            ("LIFEBOAT_BACKUPS", backups),
-            ("LIFEBOAT_REVISION", self.revision.map(|revision| revision.to_string())),
-            ("LIFEBOAT_REASON", self.reason.map(str::to_owned)),
-        ];
-        variables.into_iter().filter_map(|(name, value)| Some((name, value?)))
-    }
-}
+/// How long after an event its delivery is retried.
+const RETRY_PERIOD: Duration = Duration::from_hours(24);
 
 /// Where events go. Cheap to clone; never waits.
 #[derive(Clone, Debug)]
@@ -108,23 +51,20 @@ pub struct Hooks {
 
 #[derive(Debug)]
 struct HookQueue {
+    receiver: Arc<Receiver>,
+    events: mpsc::Sender<(HookMessage, Instant)>,
+    /// Retries end when this is dropped, at a reload or a stop.
+    _open: watch::Sender<()>,
+}
+
+/// One hook of the settings.
+#[derive(Debug)]
+struct Receiver {
     hook: Hook,
-    failures: HookFailures,
-    events: mpsc::Sender<HookMessage>,
-}
-
-/// Counts what one hook did not take.
-#[derive(Clone, Debug)]
-struct HookFailures {
-    hook: u64,
+    number: u64,
     board: Arc<StatusBoard>,
-}
-
-impl HookFailures {
-    fn add(&self, reason: &'static str) {
-        let failed = FailedHook { hook: self.hook, reason };
-        self.board.metrics.hook_failures.get_or_create(&failed).inc();
-    }
+    /// How many alarms it has not taken yet.
+    pending_alarms: AtomicUsize,
 }
 
 impl Hooks {
@@ -134,11 +74,17 @@ impl Hooks {
         board: &Arc<StatusBoard>,
     ) -> (Self, Vec<tokio::task::JoinHandle<()>>) {
         let mut tasks = Vec::new();
-        let start = |(place, hook): (u64, &Hook)| {
+        let start = |(number, hook): (u64, &Hook)| {
             let (events, queue) = mpsc::channel(QUEUE_EVENTS);
-            let failures = HookFailures { hook: place, board: board.clone() };
-            tasks.push(tokio::spawn(deliver_events(hook.clone(), queue, failures.clone())));
-            HookQueue { hook: hook.clone(), failures, events }
+            let (open, closed) = watch::channel(());
+            let receiver = Arc::new(Receiver {
+                hook: hook.clone(),
+                number,
+                board: board.clone(),
+                pending_alarms: AtomicUsize::new(0),
+            });
+            tasks.push(tokio::spawn(receiver.clone().deliver_all(queue, closed)));
+            HookQueue { receiver, events, _open: open }
         };
         let queues: Vec<_> = (0..).zip(hooks).map(start).collect();
         (Self { queues: queues.into() }, tasks)
@@ -151,138 +97,92 @@ impl Hooks {
 
     /// Tells all hooks that wait for it.
     pub fn tell(&self, event: &HookMessage) {
-        let is_wanted =
-            |queue: &&HookQueue| queue.hook.on.iter().any(|on| on.name() == event.event);
-        for queue in self.queues.iter().filter(is_wanted) {
-            if queue.events.try_send(event.clone()).is_err() {
-                queue.failures.add("dropped");
+        for HookQueue { receiver, events, .. } in self.queues.iter() {
+            if receiver.hook.on.iter().all(|on| on.name() != event.event) {
+                continue;
+            }
+            let Ok(slot) = events.try_reserve() else {
+                receiver.count_failure("dropped");
                 tracing::warn!(
                     event = event.event,
                     cluster = event.cluster,
                     "event dropped: a hook is too slow"
                 );
+                continue;
+            };
+            receiver.pending_alarms.fetch_add(event.is_alarm().into(), Ordering::Relaxed);
+            slot.send((event.clone(), Instant::now() + RETRY_PERIOD));
+        }
+    }
+
+    /// Whether any hook is for the start or the end of an alarm.
+    pub(crate) fn wants_alarms(&self) -> bool {
+        let mut events = self.queues.iter().flat_map(|queue| &queue.receiver.hook.on);
+        events.any(|event| HookEvent::alarms().contains(event))
+    }
+
+    /// Whether the start or the end of an alarm is still on its way to a hook.
+    pub(crate) fn has_pending_alarms(&self) -> bool {
+        self.queues.iter().any(|queue| queue.receiver.pending_alarms.load(Ordering::Relaxed) > 0)
+    }
+}
+
+impl Receiver {
+    async fn deliver_all(
+        self: Arc<Self>,
+        mut queue: mpsc::Receiver<(HookMessage, Instant)>,
+        mut closed: watch::Receiver<()>,
+    ) {
+        while let Some((event, deadline)) = queue.recv().await {
+            self.deliver(&event, deadline, &mut closed).await;
+            self.pending_alarms.fetch_sub(event.is_alarm().into(), Ordering::Relaxed);
+        }
+    }
+
+    async fn deliver(
+        &self,
+        event: &HookMessage,
+        deadline: Instant,
+        closed: &mut watch::Receiver<()>,
+    ) {
+        let may_repeat = event.is_alarm() || self.hook.webhook_file.is_some();
+        let mut pause = PAUSE_FIRST;
+        while let Err(error) = run_hook(&self.hook, event).await {
+            self.count_failure(error.reason());
+            let will_retry = may_repeat && !error.is_final() && Instant::now() < deadline;
+            tracing::warn!(
+                event = event.event, cluster = event.cluster, error = %one_line(&error), will_retry,
+                "hook failed"
+            );
+            if !will_retry || timeout(pause, closed.changed()).await.is_ok() {
+                return;
             }
+            pause = PAUSE_MAX.min(pause * 2);
         }
+    }
+
+    fn count_failure(&self, reason: &'static str) {
+        let failed = FailedHook { hook: self.number, reason };
+        self.board.metrics.hook_failures.get_or_create(&failed).inc();
     }
 }
 
-async fn deliver_events(
-    hook: Hook,
-    mut queue: mpsc::Receiver<HookMessage>,
-    failures: HookFailures,
-) {
-    while let Some(event) = queue.recv().await {
-        let Err(error) = run_hook(&hook, &event).await else { continue };
-        failures.add(error.reason());
-        tracing::warn!(event = event.event, cluster = event.cluster, error = %one_line(&error), "hook failed");
-    }
-}
-
-/// Why a hook failed. Says neither URL nor output: both may hold secrets.
-#[derive(Debug, thiserror::Error)]
-#[expect(missing_docs, reason = "the message of each variant says what its fields are")]
-pub enum HookError {
-    /// It took too long, and was stopped.
-    #[error("timed out")]
-    Timeout,
-    /// The command could not be run.
-    #[error("cannot run {}", userfile::name_of(program.as_ref()))]
-    Run { program: String, source: std::io::Error },
-    /// The command failed.
-    #[error("{program} failed with {status}")]
-    Status { program: String, status: std::process::ExitStatus },
-    /// A file with a URL or token cannot be read.
-    #[error("cannot read {}", userfile::name_of(path))]
-    File { path: std::path::PathBuf, source: std::io::Error },
-    /// The request could not be sent.
-    #[error("cannot reach the webhook")]
-    Send { source: reqwest::Error },
-    /// The receiver refused.
-    #[error("the webhook returned {0}")]
-    Answer(reqwest::StatusCode),
-}
-
-impl HookError {
-    /// The kind of failure. Closed, so that metrics have few of them.
-    pub fn reason(&self) -> &'static str {
-        match self {
-            Self::Timeout => "timeout",
-            Self::Run { .. } => "cannot-run",
-            Self::Status { .. } => "status",
-            Self::File { .. } => "settings",
-            Self::Send { .. } => "unreachable",
-            Self::Answer(_) => "refused",
-        }
-    }
-}
-
-async fn run_hook(hook: &Hook, event: &HookMessage) -> Result<(), HookError> {
-    let json = serde_json::to_vec(event).expect("an event is plain data");
-    match (&hook.command[..], &hook.webhook_file) {
-        ([program, arguments @ ..], _) => {
-            run_command(program, arguments, event, &json, hook.timeout.0).await
-        }
-        ([], Some(file)) => {
-            let called = timeout(hook.timeout.0, call_webhook(hook, file, json)).await;
-            called.unwrap_or(Err(HookError::Timeout))
-        }
-        ([], None) => Ok(()),
-    }
-}
-
-async fn run_command(
-    program: &str,
-    arguments: &[String],
-    event: &HookMessage,
-    json: &[u8],
-    limit: Duration,
-) -> Result<(), HookError> {
-    let run = |source| HookError::Run { program: program.to_owned(), source };
-    let mut command = plain_command(program, arguments);
-    command.envs(event.variables()).stdin(Stdio::piped()).stderr(Stdio::null());
-    let mut child = UserCommand::spawn(&mut command).map_err(run)?;
-    let exit = async {
-        if let Some(mut input) = child.take_pipes().0 {
-            // A command that does not read its input is no failure; its status tells.
-            let _ = input.write_all(json).await;
-        }
-        child.wait().await
+/// Sends a test message, once, and returns the result for each hook by its position. A hook that is
+/// only for `success` is skipped, because it may process the backup.
+pub async fn send_test(hooks: &[Hook]) -> Vec<(usize, Result<(), HookError>)> {
+    let message = &HookMessage {
+        event: message::TEST_EVENT,
+        ..HookMessage::new(HookEvent::Warning, ALL_CLUSTERS, Timestamp::now())
     };
-    let Ok(status) = timeout(limit, exit).await else {
-        child.end().await;
-        return Err(HookError::Timeout);
-    };
-    let status = status.map_err(run)?;
-    if !status.success() {
-        return Err(HookError::Status { program: program.to_owned(), status });
-    }
-    Ok(())
-}
-
-async fn call_webhook(hook: &Hook, file: &std::path::Path, json: Vec<u8>) -> Result<(), HookError> {
-    let read = |path: &std::path::Path| {
-        Secret::read(path).map_err(|source| HookError::File { path: path.to_owned(), source })
-    };
-    let send = |source: reqwest::Error| HookError::Send { source: source.without_url() };
-    let url = read(file)?;
-    let client = reqwest::Client::builder()
-        .tls_backend_preconfigured(crate::tls::client_config())
-        .redirect(reqwest::redirect::Policy::none())
-        .build()
-        .map_err(send)?;
-    let mut request =
-        client.post(url.reveal()).header("content-type", "application/json").body(json);
-    if let Some(file) = &hook.bearer_file {
-        request = request.bearer_auth(read(file)?.reveal());
-    }
-    let status = request.send().await.map_err(send)?.status();
-    if status.is_success() { Ok(()) } else { Err(HookError::Answer(status)) }
+    let tested = hooks.iter().enumerate().filter(|(_, hook)| hook.on != [HookEvent::Success]);
+    join_all(tested.map(async |(position, hook)| (position, run_hook(hook, message).await))).await
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use settings::Span;
+    use units::Revision;
 
     fn hook(command: &[&str]) -> Hook {
         Hook {
@@ -319,7 +219,11 @@ mod tests {
         let metrics = told(hook, &event()).await;
         assert!(!metrics.contains("hook_failures_total"), "{metrics}");
         let written = std::fs::read_to_string(out).unwrap();
-        assert_eq!(written, r#"{"event":"failure","cluster":"prod","at":"1970-01-01T00:00:00Z"}"#);
+        let start = r#"{"event":"failure","cluster":"prod","at":"1970-01-01T00:00:00Z","host":"#;
+        assert!(
+            written.starts_with(start) && written.ends_with(r#"of cluster prod"}"#),
+            "{written}"
+        );
     }
 
     /// Cargo gives tests variables of its own: they stand for the keys that a daemon may have.
@@ -356,6 +260,25 @@ mod tests {
             assert!(written.lines().any(|found| found == line), "{line} in {written}");
         }
         assert!(!written.contains("LIFEBOAT_REASON"));
+    }
+
+    #[tokio::test]
+    async fn alarms_are_retried_in_order_and_other_events_reach_a_command_once() {
+        let folder = tempfile::tempdir().unwrap();
+        let out = folder.path().join("out");
+        // It fails twice.
+        let script = r#"echo $LIFEBOAT_EVENT >> "$0"; [ $(wc -l < "$0") -gt 2 ]"#;
+        let mut hook = hook(&["/bin/sh", "-c", script, out.to_str().unwrap()]);
+        hook.on.extend(HookEvent::alarms());
+        let (hooks, _tasks) = Hooks::start(&[hook], &Arc::default());
+        for occasion in [HookEvent::Failure, HookEvent::Unprotected, HookEvent::Protected] {
+            hooks.tell(&HookMessage { event: occasion.name(), ..event() });
+        }
+        while hooks.has_pending_alarms() {
+            tokio::task::yield_now().await;
+        }
+        let written = std::fs::read_to_string(out).unwrap();
+        assert_eq!(written, "failure\nunprotected\nunprotected\nprotected\n");
     }
 
     #[tokio::test]

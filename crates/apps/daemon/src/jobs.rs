@@ -21,7 +21,7 @@ use repository::{
     prune::PruneReport,
     reports::WriterReport,
 };
-use status::{Evidence, LastBackup, RunningCluster};
+use status::{Evidence, Expectations, LastBackup, RunningCluster};
 use std::{sync::Arc, time::Duration};
 use tokio::sync::{Semaphore, watch};
 
@@ -126,6 +126,15 @@ pub trait DaemonJobs: Send + Sync + 'static {
         repository: &'a str,
     ) -> BoxFuture<'a, Result<PruneReport, Failure>>;
 
+    /// Merges the history segments of a watched cluster, whose hosts may not delete.
+    fn merge_history<'a>(
+        &'a self,
+        _cluster: &'a ClusterName,
+        _repository: &'a str,
+    ) -> BoxFuture<'a, Result<(), Failure>> {
+        Box::pin(async { Ok(()) })
+    }
+
     /// Defragments the members that need it, unless that has to wait. If exactly `overdue`
     /// members are ahead in the order, it no longer waits for them.
     fn defragment<'a>(
@@ -141,6 +150,7 @@ pub trait DaemonJobs: Send + Sync + 'static {
     fn capture<'a>(
         self: Arc<Self>,
         _cluster: &'a ClusterName,
+        _repository: &'a str,
         _listener: CaptureListener,
         _is_backup_pending: watch::Sender<bool>,
         _backup_slots: Arc<Semaphore>,
@@ -241,6 +251,8 @@ pub struct StoreSurvey {
     pub last_scheduled: Option<Timestamp>,
     /// What the verdict is based on.
     pub evidence: Evidence,
+    /// What a watched cluster is measured against. That depends on its writers' reports.
+    pub expected: Option<Expectations>,
     /// When the oldest backup was started.
     pub oldest_backup: Option<Timestamp>,
     /// The last drill that passed, and then the last drill if it failed.

@@ -4,8 +4,9 @@
 //!   settings ▶ serve ──┬─▶ runner, one per cluster ──▶ Jobs (backup, verify, prune) ──▶ stores
 //!                      │        │ schedule says when       │ LiveJobs calls the `jobs` crate
 //!                      │        ▼
-//!                      │     Board ──▶ metrics, /status     hooks ──▶ commands, webhooks
-//!                      └─▶ http ────────▲
+//!                      │     Board ──▶ monitor ──▶ hooks ──▶ commands, webhooks
+//!                      │        ▼          └─────▶ heartbeats
+//!                      └─▶ http: metrics, /status
 //! ```
 //!
 //! * Runs of one cluster into one repository never overlap. A store or cluster that fails, or does not answer, holds up
@@ -20,6 +21,7 @@ pub mod http;
 pub mod jobs;
 mod logs;
 pub mod metrics;
+mod monitor;
 pub mod runner;
 mod serve;
 mod tls;

@@ -15,6 +15,7 @@ mod surveys;
 mod turns;
 mod verify;
 mod volumes;
+mod watched;
 
 use crate::{
     board::{StatusBoard, Waiter},
@@ -66,8 +67,8 @@ pub struct ClusterPlan {
     pub cluster: ClusterName,
     /// Where its backups go.
     pub repositories: Vec<String>,
-    /// When backups are due.
-    pub schedule: Schedule,
+    /// When backups are due. Other hosts back up a cluster without one, and this one watches it.
+    pub schedule: Option<Schedule>,
     /// When backups are verified, and which.
     pub verify: Option<(Schedule, VerifyScope)>,
     /// When restore drills run.
@@ -121,7 +122,7 @@ pub struct ClusterRunner {
     shared: Arc<RunnerContext>,
     directive: watch::Receiver<RunnerDirective>,
     started: Timestamp,
-    capture: Option<CaptureLink>,
+    captures: Vec<CaptureLink>,
     /// Backups share it; defragmentation holds it alone.
     cluster_access: RwLock<()>,
 }
@@ -137,13 +138,20 @@ impl ClusterRunner {
             shared.board.add_place(&plan.cluster, repository, shared.clock.now());
         }
         let cluster_access = RwLock::new(());
-        Self { started: shared.clock.now(), plan, shared, directive, capture: None, cluster_access }
+        Self {
+            started: shared.clock.now(),
+            plan,
+            shared,
+            directive,
+            captures: Vec::new(),
+            cluster_access,
+        }
     }
 
-    /// Coordinates its backups with a history capture.
+    /// Coordinates its backups with the history capture of each repository.
     #[must_use]
-    pub fn with_capture(self, capture: Option<CaptureLink>) -> Self {
-        Self { capture, ..self }
+    pub fn with_captures(self, captures: Vec<CaptureLink>) -> Self {
+        Self { captures, ..self }
     }
 
     /// Like [`run`](Self::run), after a delay that a directive cuts short.
@@ -156,32 +164,33 @@ impl ClusterRunner {
 
     /// Runs until it is told to stop.
     pub async fn run(self) {
+        let Some(schedule) = &self.plan.schedule else { return self.run_watched().await };
         let surveys = join_all(self.plan.repositories.iter().map(|name| self.run_surveys(name)));
-        let (backups, defragmentations) = (self.run_backups(), self.run_defragmentations());
+        let (backups, defragmentations) = (self.run_backups(schedule), self.run_defragmentations());
         let checks = join(self.run_verifications(), self.run_drills());
         join5(backups, checks, surveys, join(self.watch(), self.watch_files()), defragmentations)
             .await;
     }
 
-    async fn wait_for_capture(&self) {
-        let Some(mut has_tried) = self.capture.as_ref().map(|it| it.has_tried.clone()) else {
-            return;
+    async fn wait_for_captures(&self) {
+        let tried = async {
+            for capture in &self.captures {
+                let _ = capture.has_tried.clone().wait_for(|has_tried| *has_tried).await;
+            }
         };
-        let tried = has_tried.wait_for(|has_tried| *has_tried).map(drop);
         select(pin!(tried), pin!(self.sleep(CAPTURE_PATIENCE))).await;
     }
 
-    async fn run_backups(&self) {
-        let ClusterPlan {
-            cluster, repositories, schedule, attempts, first_wait, longest_wait, ..
-        } = &self.plan;
+    async fn run_backups(&self, schedule: &Schedule) {
+        let ClusterPlan { cluster, repositories, attempts, first_wait, longest_wait, .. } =
+            &self.plan;
         let patience = RetryLimits {
             attempts: *attempts,
             first_wait: *first_wait,
             longest_wait: *longest_wait,
         };
         let (board, clock) = (&self.shared.board, &self.shared.clock);
-        join(self.wait_for_capture(), self.release_leftover_volume()).await;
+        join(self.wait_for_captures(), self.release_leftover_volume()).await;
         let (mut requests, mut probes) = (board.watch_requests(cluster), BTreeSet::new());
         let mut turns = RepositoryTurns::new(
             cluster.as_str(),
@@ -192,8 +201,9 @@ impl ClusterRunner {
         );
         let mut under_way: FuturesUnordered<BoxFuture<'_, RunnerStep>> = FuturesUnordered::new();
         for (index, repository) in repositories.iter().enumerate() {
-            let asked =
-                async move { RunnerStep::Answered(index, self.slot_done(repository).await) };
+            let asked = async move {
+                RunnerStep::Answered(index, self.slot_done(schedule, repository).await)
+            };
             under_way.push(asked.boxed());
         }
         loop {
@@ -203,7 +213,7 @@ impl ClusterRunner {
                     turns.record_request(index, board.backup_request(cluster, repository));
                 }
                 let agenda = turns.decide(clock.now(), clock.monotonic());
-                if let Some(CaptureLink { repository, is_backup_pending, .. }) = &self.capture {
+                for CaptureLink { repository, is_backup_pending, .. } in &self.captures {
                     is_backup_pending.send_replace(!turns.is_idle(repository));
                 }
                 for (repository, slot, failure) in &agenda.given_up {
@@ -253,7 +263,7 @@ impl ClusterRunner {
     }
 
     /// The newest slot that a repository has; none if it cannot be asked.
-    async fn slot_done(&self, repository: &str) -> Option<Option<Timestamp>> {
+    async fn slot_done(&self, schedule: &Schedule, repository: &str) -> Option<Option<Timestamp>> {
         let latest =
             self.shared.clock.now().saturating_add(SLOT_AHEAD_MAX).unwrap_or(Timestamp::MAX);
         let survey = self.unless_stopped(self.survey(repository)).await.flatten()?;
@@ -268,7 +278,7 @@ impl ClusterRunner {
         }
         let (cluster, board) = (&self.plan.cluster, &self.shared.board);
         // An attempt that failed before a reload is not repeated if its slot turns out to be done.
-        if done.is_some_and(|done| self.plan.schedule.after(done) > Some(self.shared.clock.now()))
+        if done.is_some_and(|done| schedule.after(done) > Some(self.shared.clock.now()))
             && board.backup_request(cluster, repository).is_none()
         {
             board.record_slot_done(cluster, repository);

@@ -1,15 +1,17 @@
 //! The daemon as a whole: read settings, start everything, read them again when told, stop when told.
 
 mod captures;
+mod searches;
 mod slots;
 
 use crate::{
-    board::{PlaceSettings, StatusBoard},
+    board::{ALL_CLUSTERS, PlaceSettings, StatusBoard},
     console::{ConsoleServer, Site, describe_repositories},
     hooks::Hooks,
     http::{Access, HttpError, Server},
     jobs::{DaemonJobs, LiveJobs},
     logs::start_logging,
+    monitor::{DeliveredAlarms, Monitor},
     runner::{ClusterPlan, ClusterRunner, RunnerContext, RunnerDirective},
 };
 use advice::{Advice, Explain, FailureKind, advise};
@@ -24,12 +26,13 @@ use repository::{
     ClusterName,
     lease::{Clock, SystemClock},
 };
+use searches::Searches;
 use settings::{
-    AccessError, ClusterSettings, LogFilterError, ScheduleError, Settings, SettingsError,
-    VerifySettings, in_settings,
+    AccessError, ClusterSettings, FoundClusters, LogFilterError, ScheduleError, Settings,
+    SettingsError, VerifySettings, in_settings,
 };
 use slots::BackupSlots;
-use status::Expectations;
+use status::{Expectations, Search};
 use std::{
     collections::BTreeMap,
     io::Write,
@@ -165,8 +168,16 @@ pub async fn serve(path: &Path, mut signals: Signals) -> Result<(), ServeError> 
     let mut daemon = Daemon::start(settings, path).await?;
     tracing::info!(version = env!("CARGO_PKG_VERSION"), clusters = daemon.runners.len(), "started");
     loop {
-        match signals.next().await {
+        let signal = tokio::select! {
+            signal = signals.next() => signal,
+            search = daemon.searches.next() => {
+                daemon.watch_found(search, path);
+                continue;
+            }
+        };
+        match signal {
             DaemonSignal::Reload => daemon.reload(path),
+            DaemonSignal::BackUp if daemon.settings.is_watching() => daemon.board.request_surveys(),
             DaemonSignal::BackUp => {
                 tracing::info!("backup of every cluster requested");
                 daemon.board.request_backups();
@@ -180,7 +191,13 @@ pub async fn serve(path: &Path, mut signals: Signals) -> Result<(), ServeError> 
 }
 
 struct Daemon {
+    /// The settings as the file has them.
+    loaded: Settings,
+    /// The same, with the clusters that an admin host has found.
     settings: Settings,
+    searches: Searches,
+    monitor: Option<Monitor>,
+    alarms: Arc<DeliveredAlarms>,
     board: Arc<StatusBoard>,
     clock: Arc<dyn Clock>,
     runners: BTreeMap<ClusterName, RunningCluster>,
@@ -227,7 +244,11 @@ impl Daemon {
         let http = HttpTask::start(&settings, &board).await?;
         let console = start_console(&settings, path).await?;
         let mut daemon = Self {
+            loaded: settings.clone(),
             settings,
+            searches: Searches::default(),
+            monitor: None,
+            alarms: Arc::new(DeliveredAlarms::load()),
             board,
             clock,
             runners: BTreeMap::new(),
@@ -242,6 +263,7 @@ impl Daemon {
             console,
         };
         daemon.run(plans, jobs);
+        daemon.searches.restart(&daemon.loaded);
         if let Some(http) = &daemon.http {
             http.ready.store(true, Ordering::Release);
         }
@@ -273,6 +295,7 @@ impl Daemon {
         });
         self.show_places();
         self.captures.apply(&self.settings, &shared);
+        self.monitor = Some(Monitor::start(&self.settings, shared.clone(), self.alarms.clone()));
         let mut before = std::mem::take(&mut self.runners);
         for running in before.values() {
             running.directive.send_replace(RunnerDirective::GiveWay);
@@ -284,7 +307,7 @@ impl Daemon {
             let earlier = before.remove(&cluster);
             let (directive, told) = watch::channel(RunnerDirective::Run);
             let runner = ClusterRunner::new(plan, shared.clone(), told)
-                .with_capture(self.captures.link(&cluster));
+                .with_captures(self.captures.links(&cluster));
             let task = tokio::spawn(async move {
                 if let Some(earlier) = earlier {
                     let _ = earlier.task.await;
@@ -302,9 +325,16 @@ impl Daemon {
         for cluster in &self.settings.clusters {
             for name in &cluster.repositories {
                 let Some(repository) = self.settings.repository(name) else { continue };
-                let expected = Expectations::of_daemon(cluster, repository);
+                let expected = match cluster.is_watched() {
+                    true => Expectations::watched(cluster, &[], Vec::new()),
+                    false => Expectations::of_daemon(cluster, repository),
+                };
+                let (root, prefix) = self.settings.split_name(name);
                 let retention = self.settings.retention(cluster, name);
                 let settings = PlaceSettings {
+                    found_at: cluster
+                        .is_watched()
+                        .then(|| (root.to_owned(), prefix.map(str::to_owned))),
                     verify_interval: expected.verify.as_ref().and_then(|it| it.period(now)),
                     drill_interval: expected.drill.as_ref().and_then(|it| it.period(now)),
                     is_keyless: !repository.recipients.is_empty()
@@ -318,43 +348,72 @@ impl Daemon {
                 self.board.configure(&cluster.name, name, settings);
             }
         }
+        let roots = self.loaded.repositories.iter().filter(|_| self.loaded.is_watching());
+        for root in roots.filter(|root| !self.searches.found.contains_key(&root.name)) {
+            self.board.await_search(&root.name);
+        }
+        self.board.retain_places(|place| {
+            if place.cluster == ALL_CLUSTERS {
+                return self.loaded.is_watching()
+                    && self.loaded.repository(&place.repository).is_some();
+            }
+            let mut clusters = self.settings.clusters.iter();
+            let cluster = clusters.find(|cluster| cluster.name.as_str() == place.cluster);
+            cluster.is_some_and(|cluster| cluster.repositories.contains(&place.repository))
+        });
+    }
+
+    /// Starts to watch the clusters that a search has found.
+    fn watch_found(&mut self, Search { found, failed }: Search, path: &Path) {
+        let searched: Vec<_> = found.keys().cloned().collect();
+        let found = self.searches.merge(found);
+        if found != self.searches.found {
+            match self.prepare(&self.loaded, &found, path) {
+                Ok(prepared) => {
+                    self.searches.found = found;
+                    self.apply(prepared);
+                    tracing::info!(
+                        clusters = self.runners.len(),
+                        "watching the clusters in the repositories"
+                    );
+                }
+                Err(error) => {
+                    tracing::error!(error = one_line(&error), "cannot watch the new clusters");
+                    // No heartbeat must vouch for them.
+                    searched.iter().for_each(|name| self.board.await_search(name));
+                    return self.searches.repeat(&self.loaded, true);
+                }
+            }
+        }
+        self.searches.repeat(&self.loaded, !failed.is_empty());
+        searched.iter().for_each(|name| self.board.record_search(name, None));
+        for failure in failed {
+            let repository = failure.repository.clone();
+            let error = failure.attention.first().map(|finding| finding.message.clone());
+            tracing::warn!(repository, error, "cannot find the repository's clusters");
+            self.board.record_search(&repository, Some(failure));
+        }
+    }
+
+    fn apply(&mut self, Reload { settings, access, site, plans, jobs }: Reload) {
+        self.reload_console(&settings, site);
+        if let (Some(http), Some(access)) = (&self.http, access) {
+            http.access.send_replace(access);
+        }
+        self.settings = settings;
+        self.run(plans, jobs);
     }
 
     /// Takes new settings if all of them can be used; otherwise keeps what it has.
     fn reload(&mut self, path: &Path) {
-        match self.prepare(path) {
-            Ok(Reload { settings, access, site, plans, jobs }) => {
-                self.reload_console(&settings, site);
-                if settings.http.listen != self.settings.http.listen {
-                    let listens = |settings: &Settings| {
-                        settings
-                            .http
-                            .listen
-                            .map_or_else(|| "nothing".to_owned(), |at| at.to_string())
-                    };
-                    let (old, new) = (listens(&self.settings), listens(&settings));
-                    tracing::warn!(%old, %new, "changing http.listen requires a restart");
-                }
-                if settings.log != self.settings.log {
-                    tracing::warn!("changing log.format or log.level requires a restart");
-                }
-                if let (Some(http), Some(access)) = (&self.http, access) {
-                    http.access.send_replace(access);
-                }
-                // What only a restart changes is still in force, and is told at each reload.
-                let (listen, log) = (self.settings.http.listen, self.settings.log.clone());
-                self.settings = settings;
-                (self.settings.http.listen, self.settings.log) = (listen, log);
-                self.run(plans, jobs);
-                let settings = &self.settings;
-                self.board.retain_places(|place| {
-                    let cluster =
-                        settings.clusters.iter().find(|c| c.name.as_str() == place.cluster);
-                    cluster.is_some_and(|cluster| cluster.repositories.contains(&place.repository))
-                });
+        match self.load(path) {
+            Ok((loaded, prepared)) => {
+                self.loaded = loaded;
+                self.apply(prepared);
+                self.searches.restart(&self.loaded);
                 self.board.metrics.reloads.inc();
                 tracing::info!(clusters = self.runners.len(), "settings reloaded");
-                settings.list_warnings().iter().for_each(|note| tracing::warn!("{note}"));
+                self.settings.list_warnings().iter().for_each(|note| tracing::warn!("{note}"));
             }
             Err(error) => {
                 // What broke the settings, such as a lost file, may change the verdict too.
@@ -390,8 +449,30 @@ impl Daemon {
         }
     }
 
-    fn prepare(&self, path: &Path) -> Result<Reload, ServeError> {
-        let settings = Settings::load_for_daemon(path)?;
+    /// Reads the file again. What only a restart changes stays in force, and is logged each time.
+    fn load(&self, path: &Path) -> Result<(Settings, Reload), ServeError> {
+        let mut loaded = Settings::load_for_daemon(path)?;
+        let listen = std::mem::replace(&mut loaded.http.listen, self.loaded.http.listen);
+        let log = std::mem::replace(&mut loaded.log, self.loaded.log.clone());
+        let prepared = self.prepare(&loaded, &self.searches.found, path)?;
+        if listen != loaded.http.listen {
+            let [old, new] = [loaded.http.listen, listen]
+                .map(|listen| listen.map_or_else(|| "nothing".to_owned(), |at| at.to_string()));
+            tracing::warn!(%old, %new, "changing http.listen requires a restart");
+        }
+        if log != loaded.log {
+            tracing::warn!("changing log.format or log.level requires a restart");
+        }
+        Ok((loaded, prepared))
+    }
+
+    fn prepare(
+        &self,
+        loaded: &Settings,
+        found: &FoundClusters,
+        path: &Path,
+    ) -> Result<Reload, ServeError> {
+        let settings = loaded.with_found(found);
         let plans = plan_clusters(&settings)?;
         let access = self.http.as_ref().map(|_| Access::read(&settings.http)).transpose()?;
         let jobs = Arc::new(LiveJobs::new(
@@ -408,6 +489,7 @@ impl Daemon {
 
     /// Lets attempts finish within the grace, and abandons the rest. A second signal shortens it.
     async fn stop(mut self, signals: &mut Signals) {
+        self.monitor = None;
         if let Some(http) = &self.http {
             http.ready.store(false, Ordering::Release);
         }
@@ -524,7 +606,7 @@ fn plan_clusters(settings: &Settings) -> Result<Vec<ClusterPlan>, ScheduleError>
         Ok(ClusterPlan {
             cluster: cluster.name.clone(),
             repositories: cluster.repositories.clone(),
-            schedule: cluster.schedule.schedule()?,
+            schedule: (!cluster.is_watched()).then(|| cluster.schedule.schedule()).transpose()?,
             verify,
             drill: cluster.drill.as_ref().map(|it| it.schedule()).transpose()?,
             is_drill_best_effort: cluster.drill.as_ref().is_some_and(|drill| drill.best_effort),

@@ -171,7 +171,7 @@ impl World {
         ClusterPlan {
             cluster: cluster.parse().unwrap(),
             repositories: repositories.iter().map(|&name| name.to_owned()).collect(),
-            schedule: Schedule::new("@daily", "UTC").unwrap(),
+            schedule: Some(Schedule::new("@daily", "UTC").unwrap()),
             verify: Some((hourly, VerifyScope::Share(7.try_into().unwrap()))),
             drill: Some(Schedule::new("0 9 * * *", "UTC").unwrap()),
             is_drill_best_effort: false,
@@ -302,8 +302,8 @@ async fn a_reload_keeps_a_queued_backup_without_catch_up() {
     let world = World { jobs: Arc::default(), board: Arc::default(), clock };
     for (slots, backups) in [(0, 0), (1, 1), (1, 1)] {
         let mut plan = world.add_cluster("prod", &["disk"]);
-        plan.schedule = Schedule::new("0 10 * * *", "UTC").unwrap();
-        plan.schedule.catch_up = false;
+        let schedule = plan.schedule.insert(Schedule::new("0 10 * * *", "UTC").unwrap());
+        schedule.catch_up = false;
         let shared =
             RunnerContext { backups: Arc::new(Semaphore::new(slots)), ..world.make_context() };
         let (directive, told) = watch::channel(RunnerDirective::Run);

@@ -238,7 +238,7 @@ fn plan() -> ClusterPlan {
     ClusterPlan {
         cluster: "prod".parse().unwrap(),
         repositories: vec!["store".to_owned()],
-        schedule: Schedule::new("*/5 * * * *", "UTC").unwrap(),
+        schedule: Some(Schedule::new("*/5 * * * *", "UTC").unwrap()),
         verify: None,
         drill: None,
         is_drill_best_effort: false,

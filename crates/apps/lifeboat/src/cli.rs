@@ -255,6 +255,20 @@ impl Command {
         )
     }
 
+    /// Whether it works on an admin host, with the clusters in its repositories.
+    fn reads_repositories(&self) -> bool {
+        !matches!(
+            self,
+            Self::Init(_)
+                | Self::Backup(_)
+                | Self::Confirm(_)
+                | Self::Doctor(_)
+                | Self::Serve(_)
+                | Self::Config(_)
+                | Self::History(backups::HistoryCommand::Capture(_))
+        )
+    }
+
     /// Chooses whose exit codes the command ends with. Those of etcd's tools are for scripts that call the program by the
     /// name of such a tool, and say for which release they were written.
     fn exit_codes(&self, invoked_as: InvokedAs, release: Option<EtcdVersion>) -> ExitCodes {
@@ -303,8 +317,11 @@ impl Cli {
         variables: Variables,
     ) -> Result<CommandContext, Failure> {
         let style = self.choose_style()?;
-        let context = CommandContext::resolve(line, self.connection.clone(), variables)?;
+        let mut context = CommandContext::resolve(line, self.connection.clone(), variables)?;
         crate::operand::check(line, &context)?;
+        if self.command.reads_repositories() {
+            context = context.with_found_clusters();
+        }
         let has_format_flag = self.format_flag().is_some();
         Ok(CommandContext { invoked_as, format: style.format, has_format_flag, style, ..context })
     }
@@ -361,7 +378,7 @@ impl Command {
             Self::Backup(args) => args.run(context),
             Self::List(args) => args.run(context),
             Self::Show(args) => args.run(context),
-            Self::Verify(args) => args.run(context),
+            Self::Verify(args) => context.in_each_repository(|context| args.run(context)),
             Self::Drill(args) => args.run(context),
             Self::Doctor(args) => args.run(context),
             Self::Undelete(args) => args.run(context),
@@ -374,11 +391,11 @@ impl Command {
             Self::Kubectl(args) => args.run(context),
             Self::Diff(args) => args.run(context),
             Self::Export(args) => args.run(context),
-            Self::Prune(args) => args.run(context),
+            Self::Prune(args) => args.run_everywhere(context),
             Self::Confirm(args) => args.run(context),
-            Self::Keep(args) => args.run(context),
+            Self::Keep(args) => context.in_each_repository_of_cluster(|context| args.run(context)),
             Self::Copy(args) => args.run(context),
-            Self::Rekey(args) => args.run(context),
+            Self::Rekey(args) => args.run_everywhere(context),
             Self::Recover(command) => command.run(context),
             Self::Status(args) => args.run(context),
             Self::Console(args) => args.run(context),

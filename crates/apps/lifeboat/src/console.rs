@@ -8,7 +8,7 @@ use crate::{
     output::{Format, print_result, to_json_line},
     report::{Exit, Failure, in_flags},
     selection::{BACKUP_STORE_SCHEME, remove_credentials},
-    status::select_sources,
+    status::search_sources,
 };
 use advice::Selection;
 use codec::Identities;
@@ -124,11 +124,16 @@ async fn select_repositories(context: &CommandContext) -> Result<Vec<ConsoleRepo
     let given = context.keys.read()?;
     let settings = context.config.settings()?;
     let mut repositories = Vec::new();
-    for source in select_sources(context)? {
+    for (source, below) in search_sources(context).await? {
+        let context =
+            &below.clone().map_or_else(|| context.clone(), |url| context.with_repo(Some(url)));
         let section = settings.and_then(|it| it.repository(source.name()));
         let file = section.and(context.config.file());
         let (id, repo) = if let Some(section) = section {
             (section.name.clone(), section.name.clone())
+        } else if below.is_some() {
+            let prefix = source.name().trim_end_matches('/').rsplit('/').next().unwrap_or_default();
+            (format!("repo-{prefix}"), describe_location(context))
         } else {
             // A mistyped location is reported now, and not in the browser.
             context.repository()?.open().await?;

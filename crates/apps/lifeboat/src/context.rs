@@ -15,6 +15,7 @@ pub(crate) mod flags;
 mod keys;
 mod live;
 mod repository;
+mod sites;
 mod variables;
 
 pub(crate) use cluster::{find_configured_cluster, join_names, note_skipped, warn_if_hidden};
@@ -32,8 +33,10 @@ use crate::{
 use ::repository::ClusterName;
 use connection::ConnectionArgs;
 use std::{
+    collections::BTreeMap,
     ffi::{OsStr, OsString},
     path::{Path, PathBuf},
+    sync::{Arc, Mutex},
 };
 
 /// The name that the program was called by. Through a link named `etcdctl` or `etcdutl` it takes that tool's place.
@@ -83,6 +86,8 @@ pub(crate) struct CommandContext {
     pub(crate) variables: Variables,
     /// The command line, for a command that repeats it. A backup operand has become `--at`.
     pub(crate) arguments: Vec<OsString>,
+    /// For each cluster, the repository that was chosen because none is named.
+    pub(crate) chosen_repositories: Arc<Mutex<BTreeMap<ClusterName, String>>>,
 }
 
 impl CommandContext {
@@ -106,6 +111,7 @@ impl CommandContext {
             keys: Keys::resolve(line, &variables)?,
             variables,
             arguments: Vec::new(),
+            chosen_repositories: Arc::default(),
         })
     }
 

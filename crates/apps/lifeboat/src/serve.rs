@@ -1,6 +1,7 @@
 //! `serve` and `config`: the daemon and its file.
 
 mod check;
+mod notify;
 
 use crate::{
     context::{CommandContext, flags},

@@ -10,16 +10,16 @@ use crate::{
     permissions::{find_denied_path, is_denied},
     quiet::is_quiet,
     report::{Exit, Failure, in_flags},
-    selection::selection,
+    selection::{BACKUP_STORE_SCHEME, remove_credentials, selection},
 };
 use advice::Selection;
 use codec::TagKeys;
 use jiff::Timestamp;
 use repository::ClusterName;
 use repository::lineage::LineRow;
-use settings::{DEFAULT_FILE, Span};
+use settings::{DEFAULT_FILE, Span, join_store_url};
 use status::{
-    ClusterStatus, Finding, FindingKind, StatusOptions, StatusReport, StatusSource,
+    ClusterStatus, Finding, FindingKind, Lag, StatusOptions, StatusReport, StatusSource,
     format_recovery_time, read_status,
 };
 use std::{
@@ -62,7 +62,13 @@ impl StatusArgs {
         let stale_after = self.stale_after.map(|span| span.0);
         let options = StatusOptions { clusters: context.named_clusters()?, stale_after };
         let report = block_on(async {
-            let mut sources = select_sources(context)?;
+            let found = search_sources(context).await?;
+            let locations: BTreeMap<_, _> = (found.iter())
+                .filter_map(|(source, url)| {
+                    Some((source.name().to_owned(), remove_credentials(url.as_ref()?)))
+                })
+                .collect();
+            let mut sources: Vec<_> = found.into_iter().map(|(source, _)| source).collect();
             let names_etcd = context.connection.names_endpoints();
             if names_etcd {
                 let login = context.connection.connect_options()?;
@@ -81,8 +87,10 @@ impl StatusArgs {
             let outdated = context.config.file().and_then(status::find_outdated_daemon);
             for status in &mut report.clusters {
                 status.attention.extend(outdated.clone());
+                let repo =
+                    locations.get(&status.repository).or(has_several.then_some(&status.repository));
                 let own = Selection::default()
-                    .with("repo", has_several.then_some(&status.repository))
+                    .with("repo", repo)
                     .with("cluster", status.cluster.as_ref().map(ClusterName::as_str))
                     .or(&selection());
                 status.attention.iter_mut().for_each(|it| it.help = it.help.selecting(&own));
@@ -133,6 +141,39 @@ impl StatusArgs {
             Err(Failure { exit: kind.into(), error, help })
         })
     }
+}
+
+/// Like [`select_sources`], but a URL also selects the repositories under its prefixes. Each of
+/// those comes with its own URL.
+pub(crate) async fn search_sources(
+    context: &CommandContext,
+) -> Result<Vec<(StatusSource, Option<String>)>, Failure> {
+    let mut sources = select_sources(context)?;
+    let is_configured = |source: &StatusSource| {
+        context
+            .config
+            .usable_settings()
+            .is_some_and(|config| config.repository(source.name()).is_some())
+    };
+    let url = context.repos.first().filter(|url| !url.starts_with(BACKUP_STORE_SCHEME));
+    let mut prefixes = BTreeSet::new();
+    if let ([root], Some(_)) = (&mut sources[..], url)
+        && !is_configured(root)
+    {
+        let named = context.named_clusters()?;
+        let found = root.search().await.into_iter();
+        let wanted = found.filter(|found| named.is_empty() || named.contains(&found.name));
+        prefixes.extend(wanted.map(|found| found.prefix));
+    }
+    if !prefixes.is_empty() && !prefixes.contains(&None) {
+        sources.clear();
+    }
+    let mut sources: Vec<_> = sources.into_iter().map(|source| (source, None)).collect();
+    for below in prefixes.iter().flatten().filter_map(|prefix| Some(join_store_url(url?, prefix))) {
+        let own = select_sources(&context.with_repo(Some(below.clone())))?;
+        sources.extend(own.into_iter().map(|source| (source, Some(below.clone()))));
+    }
+    Ok(sources)
 }
 
 /// The repository that was named, or else all of the config file.
@@ -281,14 +322,25 @@ fn align(mut rows: Vec<Vec<String>>) -> String {
 
 /// Says what a restore would lose, for the clusters that would lose the most.
 fn render_lag(report: &StatusReport) -> String {
-    let mut lags = Vec::new();
-    for statuses in report.clusters.chunk_by(|first, second| first.cluster == second.cluster) {
+    // Clusters under different prefixes can have the same name.
+    let mut least = BTreeMap::<_, (Lag, &str)>::new();
+    for status in &report.clusters {
+        let Some((name, lag)) = status.cluster.as_ref().zip(status.lag) else { continue };
+        let id = status.backed_up.as_ref().and_then(|backed_up| backed_up.id.as_ref());
+        let own = (lag, status.repository.as_str());
         // A recovery takes the repository that has the most.
-        let least = statuses.iter().filter_map(|status| status.lag).min_by_key(|lag| lag.seconds);
-        lags.extend(statuses[0].cluster.as_ref().zip(least));
+        let known = least.entry((name, id)).or_insert(own);
+        *known = std::cmp::min_by_key(*known, own, |(lag, _)| lag.seconds);
     }
-    lags.sort_by_key(|(_, lag)| Reverse(lag.seconds));
-    let lines = lags.iter().take(NAMES_SHOWN_MAX).map(|(name, lag)| format!("{name}: {lag}\n"));
+    let mut lags: Vec<_> = least.iter().collect();
+    lags.sort_by_key(|(_, (lag, _))| Reverse(lag.seconds));
+    let lines =
+        lags.iter().take(NAMES_SHOWN_MAX).map(|((name, _), (lag, repository))| {
+            match least.keys().filter(|(other, _)| other == name).count() {
+                1 => format!("{name}: {lag}\n"),
+                _ => format!("{name} in {}: {lag}\n", escape_to_one_line(repository)),
+            }
+        });
     if lags.is_empty() { String::new() } else { format!("\n{}", lines.collect::<String>()) }
 }
 

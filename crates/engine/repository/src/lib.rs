@@ -49,6 +49,7 @@ pub mod repository;
 mod reservation;
 pub mod retention;
 mod rotation;
+pub mod search;
 mod unmarked;
 
 pub use manifest::Manifest;

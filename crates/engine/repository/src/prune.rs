@@ -67,6 +67,9 @@ pub struct PruneOptions {
     pub recipients: Vec<Vec<String>>,
     /// Limits the policy to one owner's backups. By default, it applies to all.
     pub owners: Option<Owners>,
+    /// The backups that the pruner saw arrive on time. Whatever the policy keeps of these alone is
+    /// kept, so a writer cannot displace them with backdated backups or notes of damage.
+    pub witnessed: BTreeSet<BackupId>,
 }
 
 impl Default for PruneOptions {
@@ -78,6 +81,7 @@ impl Default for PruneOptions {
             adopted: None,
             recipients: Vec::new(),
             owners: None,
+            witnessed: BTreeSet::new(),
         }
     }
 }
@@ -312,6 +316,7 @@ impl PrunePlan {
                 (decide_all(&candidates, now, policy), vec![policy])
             }
         };
+        safeguards::keep_witnessed(&listing, &options.witnessed, policy, now, &mut decisions);
         let fallen = listing.find_fall(&holds.losses, now);
         if let Some(fallen) = fallen.as_ref().filter(|fallen| fallen.loss.is_none()) {
             safeguards::keep_highest(fallen, &mut decisions);

@@ -201,6 +201,9 @@ pub enum RetentionReason {
     /// Kept only because newer bases for history do not count against the rules.
     #[strum(to_string = "history bases not counted")]
     BasesNotCounted,
+    /// Kept only because backups that arrived late, and notes of damage, do not count.
+    #[strum(to_string = "late backups and damage not counted")]
+    Witnessed,
     /// Kept: the one that was made last of those that count, although an earlier one has a higher revision.
     #[strum(to_string = "the last that was made, though an earlier one is newer by revision")]
     LastMade,

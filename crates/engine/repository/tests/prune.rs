@@ -71,6 +71,25 @@ async fn what_the_policy_does_not_keep_goes_with_everything_in_its_folder() {
 }
 
 #[tokio::test]
+async fn backdated_backups_and_notes_of_damage_displace_no_witnessed_backup() {
+    let place = place().await;
+    let witnessed: Vec<_> = (1..=4).map(|day| place.backup(days_ago(day))).collect();
+    for day in 1..=4 {
+        place.backup(days_ago(day) + SignedDuration::from_secs(1));
+    }
+    let damage = DamageNote::new(now(), vec![]);
+    place.repository.mark_damaged(&place.cluster, witnessed[1], &damage).await.unwrap();
+    let daily = policy(serde_json::json!({ "keep-daily": 3 }));
+    let options =
+        PruneOptions { witnessed: witnessed.iter().copied().collect(), ..PruneOptions::default() };
+    let plan = PrunePlan::new(&place.repository, &place.cluster, &daily, now(), options).await;
+    plan.unwrap().execute(&place.repository).await.unwrap();
+    let mut kept = ids(&list(&place).await);
+    kept.retain(|id| witnessed.contains(id));
+    assert_eq!(kept, witnessed[..3]);
+}
+
+#[tokio::test]
 async fn a_pin_set_after_the_plan_still_holds() {
     let place = place().await;
     let (_, old) = (place.backup(days_ago(1)), place.backup(days_ago(2)));

@@ -21,6 +21,12 @@ use std::{
 
 const FILE: &str = "repositories.json";
 
+/// Writes a file in the [state directory](state_folder), as JSON.
+pub fn save_state(file: &Path, state: &impl serde::Serialize) -> io::Result<()> {
+    file.parent().map_or(Ok(()), fs::create_dir_all)?;
+    durable::write(file, &serde_json::to_vec(state)?)
+}
+
 /// The ids of repositories, by what the settings call them and where they are.
 #[derive(Debug)]
 pub struct KnownRepositories {

@@ -78,7 +78,8 @@ const RAISE_FILE_LIMIT: Advice =
 
 /// Logs a warning if the settings need more open files than the process may have.
 pub fn warn_if_file_limit_is_low(settings: &Settings) {
-    let captures = settings.clusters.iter().filter(|cluster| cluster.history.is_some()).count();
+    let captures: usize =
+        settings.clusters.iter().map(|cluster| cluster.history_repositories().len()).sum();
     let backups = settings.parallel_backups.min(settings.clusters.len());
     let needed = FILES_PER_PROCESS + captures * FILES_PER_CAPTURE + backups * FILES_PER_BACKUP;
     let limit = read_file_limit();

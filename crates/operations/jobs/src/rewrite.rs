@@ -4,13 +4,13 @@ use advice::{Explain, KnownLoss};
 use codec::{Encoding, Identities};
 use jiff::Timestamp;
 use repository::{
-    BackupId, ClusterName, Repository,
+    BackupId, ClusterName, Manifest, Repository,
     history::{HistoryRekey, RekeyedHistory, RewriteError},
     lease::Terms,
     listing::{FindError, Listing, Target},
     rekey::{RekeyError, RekeyedBackup, rekey},
 };
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 /// The lease terms of a copy or a rekey, which waits for a running backup.
 pub fn writer_terms() -> Terms {
@@ -62,6 +62,17 @@ pub fn add_other_lines(listing: &Listing, ids: &mut Vec<BackupId>) {
             ids.push(backup.id());
         }
     }
+}
+
+/// Returns the keys that a rekey has given the originals, if their copies still have other ones.
+pub fn find_rotated_keys(originals: &Listing, copies: &Listing) -> Option<Vec<String>> {
+    let keys = |manifest: &Manifest| BTreeSet::from_iter(manifest.expected_db().recipients);
+    let rekeyed = originals.backups.iter().filter(|backup| backup.manifest.generation > 1);
+    let mut outdated = rekeyed.filter(|original| {
+        let copy = copies.list_all().find(|copy| copy.id() == original.id());
+        copy.is_some_and(|copy| keys(&copy.manifest) != keys(&original.manifest))
+    });
+    outdated.next().map(|original| original.manifest.expected_db().recipients)
 }
 
 /// Fails if the backups have tags, and none of the new recipients could check those of the result.

@@ -9,7 +9,7 @@ use etcd_live::{
     ConnectOptions, Connector, Credentials, Endpoint, EndpointError, Identity, LiveError,
     TlsOptions,
 };
-use repository::{Repository, RepositoryError, retention::Policy};
+use repository::{ClusterName, Repository, RepositoryError, retention::Policy};
 use std::{
     collections::BTreeMap,
     io,
@@ -46,6 +46,9 @@ pub enum AccessError {
     /// The certificates for etcd cannot be used.
     #[error(transparent)]
     Connection(#[from] LiveError),
+    /// The cluster was found in a repository, so its endpoints are unknown.
+    #[error("the config file has no endpoints for cluster {0}")]
+    NoEndpoints(ClusterName),
 }
 
 /// A repository's store, with the keys and rules that the settings give it.
@@ -213,6 +216,9 @@ pub fn connect_to_cluster(
 pub fn connect_options(
     cluster: &ClusterSettings,
 ) -> Result<(ConnectOptions, Vec<Endpoint>), AccessError> {
+    if cluster.is_watched() {
+        return Err(AccessError::NoEndpoints(cluster.name.clone()));
+    }
     let credentials = match (&cluster.user, &cluster.password_file) {
         (Some(user), Some(file)) => {
             Some(Credentials { user: user.clone(), password: Secret::read(file)? })

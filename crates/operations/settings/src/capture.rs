@@ -10,15 +10,19 @@ use std::time::Duration;
 pub const HISTORY_LAG_ALLOWED: Duration = Duration::from_mins(2);
 
 impl ClusterSettings {
-    /// The name of the repository that gets the cluster's history, if any is recorded.
-    pub fn history_repository(&self) -> Option<&str> {
-        self.history.as_ref()?.repository.as_ref().or(self.repositories.first()).map(String::as_str)
+    /// The names of the repositories that get the cluster's history.
+    pub fn history_repositories(&self) -> &[String] {
+        match self.history.as_ref().map(|history| &history.repository) {
+            Some(Some(only)) => std::slice::from_ref(only),
+            Some(None) => &self.repositories,
+            None => &[],
+        }
     }
 
     /// The name of the repository that the recovery sheet restores from: the one with the history,
     /// or else the first.
     pub fn recovery_repository(&self) -> Option<&str> {
-        self.history_repository().or(self.repositories.first().map(String::as_str))
+        self.history_repositories().first().or(self.repositories.first()).map(String::as_str)
     }
 }
 

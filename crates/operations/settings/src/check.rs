@@ -60,6 +60,9 @@ impl Settings {
         for cluster in &self.clusters {
             problems.check_cluster(self, cluster);
         }
+        if let Some(defaults) = self.defaults.as_ref().filter(|_| self.is_watching()) {
+            problems.check_admin_host(self, defaults);
+        }
         for repository in &self.repositories {
             problems.check_repository(repository);
         }
@@ -95,7 +98,14 @@ impl Problems {
     }
 
     fn check_general(&mut self, settings: &Settings) {
-        self.require(!settings.clusters.is_empty(), "clusters", "must not be empty");
+        if !settings.is_watching() {
+            self.require(!settings.clusters.is_empty(), "clusters", "must not be empty");
+            self.require(
+                settings.ignore.is_empty(),
+                "ignore",
+                "requires a file without `clusters`",
+            );
+        }
         self.require(!settings.repositories.is_empty(), "repositories", "must not be empty");
         self.require(settings.parallel_backups > 0, "parallel-backups", "must be at least 1");
         self.require(settings.retries.attempts > 0, "retries.attempts", "must be at least 1");
@@ -105,6 +115,27 @@ impl Problems {
         self.check_unique("repositories", names);
         if let Err(error) = parse_log_filter(&settings.log.level) {
             self.add("log.level", error);
+        }
+    }
+
+    fn check_admin_host(&mut self, settings: &Settings, defaults: &ClusterSettings) {
+        if let Some(Err(error)) = defaults.verify.as_ref().map(VerifySettings::schedule) {
+            self.add("defaults.verify", one_line(&error));
+        }
+        self.check_drill("defaults.drill", defaults);
+        let mut policies =
+            Vec::from_iter(defaults.retention.iter().map(|own| ("defaults".to_owned(), own)));
+        for RepositorySettings { name, retention, .. } in &settings.repositories {
+            let at = format!("repositories.{name}");
+            self.require(!name.contains('/'), &at, "the name must not contain `/`");
+            policies.push((at, retention));
+        }
+        let what = "would let one host's flood of backups push out older ones; on an admin host, \
+                    use keep-within";
+        for (at, policy) in policies.into_iter().filter(|_| defaults.prune) {
+            self.require(policy.keep_last == 0, format_args!("{at}.retention.keep-last"), what);
+            let has_no_limit = policy.max_total_size.is_none();
+            self.require(has_no_limit, format_args!("{at}.retention.max-total-size"), what);
         }
     }
 
@@ -144,6 +175,9 @@ impl Problems {
     }
 
     fn check_other_files(&mut self, settings: &Settings) {
+        if let Some(defaults) = settings.defaults.as_ref().filter(|_| settings.is_watching()) {
+            self.check_monitoring_files("defaults", defaults);
+        }
         for cluster in &settings.clusters {
             if let Some(dir) = cluster.defragment.as_ref().and_then(|it| it.data_dir.as_ref()) {
                 let at = format!("clusters.{}.defragment.data-dir", cluster.name);
@@ -155,18 +189,7 @@ impl Problems {
                     line.iter().take(1).for_each(|program| self.check_program(&at, program));
                 }
             }
-            if let Some(drill) = &cluster.drill {
-                let at = format!("clusters.{}.drill", cluster.name);
-                // A best-effort drill searches the host if its binary is gone.
-                let etcd = drill.etcd.clone().filter(|_| !drill.best_effort);
-                for (name, file) in [("etcd", &etcd), ("kube-apiserver", &drill.kube_apiserver)] {
-                    if let Some(file) = file {
-                        self.check_binary(&format!("{at}.{name}"), file);
-                    }
-                }
-                let file = drill.encryption_config.as_ref();
-                self.check_readable(&format!("{at}.encryption-config"), file);
-            }
+            self.check_monitoring_files(&format!("clusters.{}", cluster.name), cluster);
             for path in &cluster.include {
                 let at = format!("clusters.{}.include", cluster.name);
                 match path.try_exists() {
@@ -198,6 +221,20 @@ impl Problems {
             self.check_secret(&format!("{at}.webhook-file"), hook.webhook_file.as_ref());
             self.check_secret(&format!("{at}.bearer-file"), hook.bearer_file.as_ref());
         }
+    }
+
+    fn check_monitoring_files(&mut self, at: &str, cluster: &ClusterSettings) {
+        self.check_secret(&format!("{at}.heartbeat-file"), cluster.heartbeat_file.as_ref());
+        let Some(drill) = &cluster.drill else { return };
+        // A best-effort drill searches the host if its binary is gone.
+        let etcd = drill.etcd.clone().filter(|_| !drill.best_effort);
+        for (name, file) in [("etcd", &etcd), ("kube-apiserver", &drill.kube_apiserver)] {
+            if let Some(file) = file {
+                self.check_binary(&format!("{at}.drill.{name}"), file);
+            }
+        }
+        let file = drill.encryption_config.as_ref();
+        self.check_readable(&format!("{at}.drill.encryption-config"), file);
     }
 
     fn check_unique<'a>(&mut self, at: &str, names: impl Iterator<Item = &'a str>) {

@@ -23,13 +23,30 @@ const NOT_INHERITED: [&str; 3] = ["name", "endpoints", "volume-snapshot"];
 /// Every cluster needs these, from itself or from `defaults`.
 const REQUIRED: [&str; 2] = ["repositories", "schedule"];
 
+/// The settings that apply to the clusters that an admin host finds.
+const WATCHED: [&str; 7] = [
+    "verify",
+    "drill",
+    "retention",
+    "prune",
+    "stale-after",
+    "heartbeat-file",
+    "keys-kept-elsewhere",
+];
+
 type Keys = BTreeMap<String, IgnoredAny>;
 
 /// Which settings a file spells out. `history: false` and an absent `history` differ only here.
 #[derive(Deserialize)]
 pub(super) struct WrittenKeys {
     defaults: Option<Keys>,
+    #[serde(default, deserialize_with = "deserialize_present")]
     clusters: Option<Vec<Keys>>,
+}
+
+/// An emptied `clusters:` is a mistake, which must not turn a backup host into an admin host.
+fn deserialize_present<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Vec<Keys>>, D::Error> {
+    crate::emptied::or_default(from).map(Some)
 }
 
 /// For each setting in `defaults`, the names of the clusters that inherit it.
@@ -46,6 +63,13 @@ impl WrittenKeys {
 
     /// Completes each cluster from `defaults`, and returns the required settings that are missing.
     pub(super) fn apply_defaults(&self, settings: &mut Settings) -> Vec<Problem> {
+        if self.clusters.is_none() {
+            settings.start_watching();
+            let written = self.defaults.iter().flat_map(Keys::keys);
+            let unused = written.filter(|key| !WATCHED.contains(&key.as_str()));
+            let what = "applies only to backups, but the file has no `clusters`";
+            return unused.map(|key| problem(format!("defaults.{key}"), what)).collect();
+        }
         let mut missing = Vec::new();
         for (cluster, own) in settings.clusters.iter_mut().zip(self.clusters.iter().flatten()) {
             let name = cluster.name.to_string();
@@ -92,7 +116,7 @@ fn copy_settings(
     copy! {
         tls, user, password_file, repositories, schedule, history, verify, drill, defragment,
         retention, prune, include, include_unencrypted, discover_files, keys_kept_elsewhere,
-        hash_mismatch, stale_after
+        hash_mismatch, stale_after, heartbeat_file
     }
 }
 

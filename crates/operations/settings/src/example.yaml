@@ -26,7 +26,7 @@ clusters:
     #   jitter: 2m                 # spread out start times
     #   catch-up: false            # skip backups missed during downtime
     # history:
-    #   repository: bucket
+    #   repository: bucket         # instead of all repositories
     #   segment-age: 10s           # maximum upload delay (RPO)
     #   fill-from: /var/lib/etcd   # fill gaps from a local member's WAL
     # verify:
@@ -53,6 +53,7 @@ clusters:
     # keys-kept-elsewhere: true    # the Kubernetes encryption keys are not included
     # hash-mismatch: fail          # fail the backup if members' data differs
     # stale-after: 5h
+    # heartbeat-file: /etc/lifeboat/heartbeat-url
     # prune: false
     # retention:                   # overrides the repositories' retention
     #   keep-last: 10
@@ -118,8 +119,7 @@ http:
 #   token-file: /etc/lifeboat/console-token
 
 # hooks:
-#   - on: [failure, stale, damage]
-#     webhook-file: /etc/lifeboat/alert-url
+#   - webhook-file: /etc/lifeboat/alert-url  # one message at the start and end of an alarm
 #     bearer-file: /etc/lifeboat/alert-token
 #     timeout: 10s
 #   - on: [success]

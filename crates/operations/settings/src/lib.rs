@@ -27,6 +27,7 @@ mod scalar;
 pub mod schedule;
 mod short_form;
 mod summary;
+mod watch;
 
 pub use access::{
     AccessError, RepositoryAccess, backup_options, cleanup_policies, connect_options,
@@ -44,6 +45,8 @@ pub use schedule::{Schedule, ScheduleError};
 pub use summary::{
     ClusterSummary, KeptBackups, RepositorySummary, SettingsSummary, describe_retention,
 };
+
+pub use watch::{FoundClusters, join_store_url};
 
 use defaults::Inheritance;
 use repository::{
@@ -64,8 +67,9 @@ pub const ENVIRONMENT_FILE: &str = "/etc/lifeboat/environment";
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Settings {
-    /// Clusters to back up. At least one.
-    #[serde(deserialize_with = "emptied::or_default")]
+    /// Clusters to back up. Default: none; this is then an [admin host](../backup/fleet.md), which
+    /// watches every cluster in the repositories.
+    #[serde(default, deserialize_with = "emptied::or_default")]
     pub clusters: Vec<ClusterSettings>,
     /// Settings for every cluster that does not have its own: any except `name`, `endpoints` and
     /// `volume-snapshot`. A cluster's own setting replaces the default as a whole; sections are not
@@ -75,6 +79,9 @@ pub struct Settings {
     /// Storage locations. At least one.
     #[serde(deserialize_with = "emptied::or_default")]
     pub repositories: Vec<RepositorySettings>,
+    /// Clusters that an admin host does not watch, such as retired ones: `NAME` or `PREFIX/NAME`.
+    #[serde(default, deserialize_with = "emptied::or_default")]
+    pub ignore: Vec<String>,
     /// Directory for snapshots during verification and upload. Needs disk space for the largest
     /// databases backed up concurrently. `LIFEBOAT_SPOOL_DIR` overrides it. Default: the system
     /// temporary directory.
@@ -115,6 +122,9 @@ pub struct Settings {
     without_recipients: Vec<String>,
     #[serde(skip)]
     inheritance: Inheritance,
+    /// Whether the file has no `clusters`.
+    #[serde(skip)]
+    is_watching: bool,
 }
 
 /// A cluster to back up.
@@ -194,6 +204,10 @@ pub struct ClusterSettings {
     /// schedule interval.
     #[serde(default)]
     pub stale_after: Option<Span>,
+    /// File with a [heartbeat URL](../backup/monitoring.md#heartbeat), which is called while all
+    /// clusters with this file are protected.
+    #[serde(default)]
+    pub heartbeat_file: Option<PathBuf>,
 }
 
 /// TLS and mTLS certificates for connecting to etcd.
@@ -260,7 +274,7 @@ pub struct VolumeSnapshotSettings {
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct HistorySettings {
-    /// Repository that stores the history. Default: the cluster's first.
+    /// The only repository that stores the history. Default: all of the cluster's.
     pub repository: Option<String>,
     /// Maximum delay before changes are uploaded, from 1s to 5m. Default: `10s`.
     #[serde(deserialize_with = "emptied::or_segment_age")]
@@ -478,12 +492,13 @@ pub struct ServerTls {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Hook {
-    /// Events that trigger the hook.
+    /// Events that trigger the hook. Default: the events `unprotected` and `protected`.
+    #[serde(default = "HookEvent::alarms")]
     pub on: Vec<HookEvent>,
     /// Program and arguments. Receives the event as JSON on standard input, and in
     /// `LIFEBOAT_EVENT`, `LIFEBOAT_CLUSTER`, `LIFEBOAT_REPOSITORY`, `LIFEBOAT_BACKUPS`
-    /// (space-separated), `LIFEBOAT_REVISION` and `LIFEBOAT_REASON`. Inherits only `PATH`, `HOME`
-    /// and `LANG`, because other variables may hold credentials.
+    /// (space-separated), `LIFEBOAT_REVISION`, `LIFEBOAT_REASON` and `LIFEBOAT_TEXT`. Inherits only
+    /// `PATH`, `HOME` and `LANG`, because other variables may hold credentials.
     #[serde(default, deserialize_with = "emptied::or_default")]
     pub command: Vec<String>,
     /// File with the URL to POST the event to, as JSON. Webhook URLs are secrets.
@@ -501,6 +516,10 @@ pub struct Hook {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum HookEvent {
+    /// A cluster has stopped being protected.
+    Unprotected,
+    /// It is protected again.
+    Protected,
     /// A backup was stored in a repository.
     Success,
     /// A backup failed in a repository and its attempts are used up, a drill failed, or a volume
@@ -603,9 +622,16 @@ impl DefragmentSettings {
 }
 
 impl HookEvent {
+    /// The events that start and end an alarm.
+    pub fn alarms() -> Vec<Self> {
+        vec![Self::Unprotected, Self::Protected]
+    }
+
     /// The name in settings and in the event's JSON.
     pub fn name(self) -> &'static str {
         match self {
+            Self::Unprotected => "unprotected",
+            Self::Protected => "protected",
             Self::Success => "success",
             Self::Failure => "failure",
             Self::Stale => "stale",

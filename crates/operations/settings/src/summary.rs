@@ -14,6 +14,9 @@ const PLAUSIBLE_SIZE_MIN: u64 = 1_000_000;
 pub struct SettingsSummary {
     /// In the order of the file.
     pub clusters: Vec<ClusterSummary>,
+    /// What an admin host does with the clusters that it finds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub watched: Option<ClusterSummary>,
     /// In the order of the file.
     pub repositories: Vec<RepositorySummary>,
     /// What happens on which events.
@@ -83,6 +86,10 @@ impl Settings {
                 .iter()
                 .map(|cluster| self.summarize_cluster(cluster, now))
                 .collect(),
+            watched: self.defaults.as_ref().filter(|_| self.is_watching()).map(|defaults| {
+                let repositories = self.repositories.iter().map(|each| each.name.clone()).collect();
+                self.summarize_cluster(&ClusterSettings { repositories, ..defaults.clone() }, now)
+            }),
             hooks: hooks.collect(),
             notes: self.collect_notes(&repositories),
             limits: repositories.iter().filter_map(|it| self.find_verification_limit(it)).collect(),
@@ -120,14 +127,13 @@ impl Settings {
                 .volume_snapshot
                 .as_ref()
                 .map(|it| userfile::name_of(&it.data_dir)),
-            history: cluster.history.as_ref().zip(cluster.history_repository()).map(
-                |(history, repository)| {
-                    format!(
-                        "every change is stored in {repository} within {:?}",
-                        history.segment_age.0
-                    )
-                },
-            ),
+            history: cluster.history.as_ref().map(|history| {
+                let repositories = cluster.history_repositories().join(" and ");
+                format!(
+                    "every change is stored in {repositories} within {:?}",
+                    history.segment_age.0
+                )
+            }),
             repositories: repositories.collect(),
         }
     }
@@ -260,10 +266,14 @@ pub fn describe_retention(policy: &Policy) -> String {
 
 impl fmt::Display for SettingsSummary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for cluster in &self.clusters {
-            writeln!(f, "\ncluster {}", cluster.name)?;
-            let next: Vec<_> = cluster.next_backups.iter().map(format_start).collect();
-            writeln!(f, "  next backup   {}", next.join(", then "))?;
+        for cluster in self.clusters.iter().chain(&self.watched) {
+            if self.watched.is_some() {
+                writeln!(f, "\nevery cluster in the repositories; this host takes no backups")?;
+            } else {
+                writeln!(f, "\ncluster {}", cluster.name)?;
+                let next: Vec<_> = cluster.next_backups.iter().map(format_start).collect();
+                writeln!(f, "  next backup   {}", next.join(", then "))?;
+            }
             let verified =
                 cluster.next_verification.as_ref().map_or("never".to_owned(), format_start);
             writeln!(f, "  next verify   {verified}")?;

@@ -421,7 +421,7 @@ fn describe_kind(kind: &str) -> String {
         "HashMismatch" => "`warn` or `fail`",
         "PointChoice" => "`latest` or `random`",
         "LogFormat" => "`text` or `json`",
-        "HookEvent" => "`success`, `failure`, `stale`, `damage`, `problem`, `warning`",
+        "HookEvent" => "`unprotected`, `protected`, `success`, `failure`, `stale`, `damage`, `problem`, `warning`",
         other => {
             let name = other.strip_suffix("Settings").unwrap_or(other);
             return format!("[{name}](#{})", name.to_lowercase());
@@ -614,7 +614,7 @@ fn the_drill_and_console_sections_are_validated() {
 }
 
 #[test]
-fn an_emptied_history_section_records_into_the_first_repository() {
+fn an_emptied_history_section_enables_history() {
     let summarize = |line| {
         Settings::parse(&with_setting("Cluster", line))
             .unwrap()

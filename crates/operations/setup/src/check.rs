@@ -92,24 +92,51 @@ pub async fn probe_inside_service(
     file: &Path,
     scope: ProbeScope,
 ) -> Result<Vec<Obstacle>, SettingsError> {
-    let mut yaml = match userfile::read_text(file) {
-        Ok(yaml) => yaml.to_string(),
-        Err(error) => return Ok(vec![format!("the service cannot read it: {error}").into()]),
+    let config = match load_inside_service(file) {
+        Err(SettingsError::Read { source, .. }) => {
+            return Ok(vec![format!("the service cannot read it: {source}").into()]);
+        }
+        config => config?,
     };
-    // systemd gives the transient unit its own copy of the service's credentials.
-    if let Ok(directory) = std::env::var("CREDENTIALS_DIRECTORY") {
-        yaml = yaml.replace(&format!("/run/credentials/{UNIT}"), &directory);
-    }
-    let config = Settings::parse(&yaml)?;
     let problems = config.find_problems(RequiredFiles::Daemon);
     if !problems.is_empty() {
         return Ok(problems.iter().map(|problem| problem.to_string().into()).collect());
     }
     let mut obstacles = probe(&config, scope).await;
-    let is_optional = |at: &str| at.starts_with("hooks") || at.contains(".drill.");
+    let is_optional = |at: &str| {
+        at.starts_with("hooks") || at.contains(".drill.") || at.ends_with(".heartbeat-file")
+    };
     let optional = config.check().into_iter().filter(|problem| is_optional(&problem.at));
     obstacles.extend(optional.map(|problem| Obstacle::minor(problem.to_string())));
     Ok(obstacles)
+}
+
+/// Reads the file as the service does, in its sandbox.
+pub fn load_inside_service(file: &Path) -> Result<Settings, SettingsError> {
+    let unreadable = |source| SettingsError::Read { path: file.to_owned(), source };
+    let mut yaml = userfile::read_text(file).map_err(unreadable)?.to_string();
+    // systemd gives the transient unit its own copy of the service's credentials.
+    if let Ok(directory) = std::env::var("CREDENTIALS_DIRECTORY") {
+        yaml = yaml.replace(&format!("/run/credentials/{UNIT}"), &directory);
+    }
+    Settings::parse(&yaml)
+}
+
+/// If the service uses the file, has it send a test message with its own user, sandbox and proxy.
+pub fn notify_as_service(file: &Path) -> Option<Result<Vec<HookResult>, String>> {
+    let service = Service::using(file)?;
+    let file = std::path::absolute(file).ok()?;
+    let arguments = ["config", "check", "--in-service", "--notify"].map(OsStr::new);
+    Some(service.run(&[&arguments[..], &[file.as_os_str()]].concat(), PROBE_TIME_LIMIT))
+}
+
+/// What became of a test message.
+#[derive(serde::Serialize, serde::Deserialize)]
+pub struct HookResult {
+    /// The hook's position in the file.
+    pub hook: usize,
+    /// Why it was not delivered.
+    pub error: Option<String>,
 }
 
 /// Looks for the etcd binaries of scheduled drills, once for each `etcd` setting and version.

@@ -40,7 +40,9 @@ mod warning;
 use settings::DEFAULT_FILE as CONFIG_FILE;
 
 pub use change::{Change, FileContent};
-pub use check::{ConfigCheck, probe_inside_service};
+pub use check::{
+    ConfigCheck, HookResult, load_inside_service, notify_as_service, probe_inside_service,
+};
 pub use credentials::list_store_variables;
 pub use error::SetupError;
 pub use first_drill::FirstDrill;

@@ -1,11 +1,12 @@
 //! Looks for later data of a cluster outside the source that is restored.
 
 use crate::{Notice, Notices};
-use advice::{KnownLoss, advise};
+use advice::{Explain, FailureKind, KnownLoss, advise};
 use codec::Identities;
 use data_dir::HistoryPoint;
 use etcd_live::one_line;
 use etcd_schema::ClusterId;
+use futures::future::join_all;
 use history::{ChosenPoint, HistoryAccess, HistoryError, RestorePoint, capture::list_spooled};
 use jiff::Timestamp;
 use repository::{ClusterName, Repository, history::SegmentName, listing::FindError};
@@ -35,6 +36,15 @@ pub struct SpooledChanges {
     pub dir: PathBuf,
     /// The last revision in it.
     pub revision: Revision,
+}
+
+/// The repository that a command uses if none is named.
+#[derive(Clone, Debug, Default)]
+pub struct RepositoryChoice {
+    /// Its name, unless none could be read.
+    pub name: Option<String>,
+    /// The repositories that could not be read, each with the reason.
+    pub skipped: Vec<(String, String)>,
 }
 
 /// Data that another place has.
@@ -70,6 +80,42 @@ impl Elsewhere {
             }
         }
         found
+    }
+
+    /// Chooses the repository with the most data among those that can be read, or the first of
+    /// equal ones. One whose latest point has an obstacle is chosen, so that the command reports
+    /// the obstacle instead of taking older data.
+    pub async fn choose_repository(&self) -> RepositoryChoice {
+        let at = RestorePoint::Latest;
+        let read = |store| timeout(REPOSITORY_TIMEOUT, choose(store, self.cluster.as_ref(), &at));
+        let results = join_all(self.repositories.iter().map(|(_, store)| read(store))).await;
+        let mut choice = RepositoryChoice::default();
+        let mut best: Option<ChosenPoint> = None;
+        let mut obstructed = None;
+        for ((name, _), result) in self.repositories.iter().zip(results) {
+            let name = name.clone();
+            match result {
+                Ok(Ok(Some(point))) => {
+                    let other = OtherData::Stored(name.clone(), Box::new(point.clone()));
+                    if best.as_ref().is_none_or(|best| other.follows(best, &at)) {
+                        choice.name = Some(name);
+                        best = Some(point);
+                    }
+                }
+                Ok(Ok(None)) => _ = choice.name.get_or_insert(name),
+                Ok(Err(error))
+                    if matches!(
+                        error.kind(),
+                        FailureKind::Store | FailureKind::StoreUnreachable
+                    ) =>
+                {
+                    choice.skipped.push((name, one_line(&error)));
+                }
+                Ok(Err(_)) => _ = obstructed.get_or_insert(name),
+                Err(_) => choice.skipped.push((name, describe_timeout())),
+            }
+        }
+        RepositoryChoice { name: obstructed.or(choice.name), ..choice }
     }
 
     /// Names the repository of the cluster that has more data than `store`, if that is one of them.
@@ -199,11 +245,15 @@ async fn find_point(
     let reason = match timeout(REPOSITORY_TIMEOUT, choose(store, cluster, at)).await {
         Ok(Ok(point)) => return point,
         Ok(Err(error)) => one_line(&error),
-        Err(_) => format!("no result within {}s", REPOSITORY_TIMEOUT.as_secs()),
+        Err(_) => describe_timeout(),
     };
     let text = format!("cannot check whether repository {name} has later data: {reason}");
     notices.emit(Notice::Doubt(text));
     None
+}
+
+fn describe_timeout() -> String {
+    format!("no result within {}s", REPOSITORY_TIMEOUT.as_secs())
 }
 
 /// Returns `None` if the repository has no such point, or if the cluster is not known.

@@ -39,7 +39,7 @@ pub use cache::PointCache;
 pub use check::CheckedPoint;
 pub use cluster_faults::{ExpectedHash, MemberReport, PlannedCluster, find_cluster_faults};
 pub use data_lineage::{DataLineage, LineageRelation};
-pub use elsewhere::{Elsewhere, SpooledChanges};
+pub use elsewhere::{Elsewhere, RepositoryChoice, SpooledChanges};
 pub use encryption::{EncryptedValues, KeyDependency, KeyLocation};
 pub use error::SourceError;
 pub use etcd_schema::RestoreIntent;

@@ -41,7 +41,7 @@ pub struct ClusterFacts {
     /// The timelines that a restore finds, if history contradicts the last backup.
     pub contradiction: Option<SeveralLines>,
     /// What the writers have reported since the last backup.
-    pub(crate) reports: Vec<WriterReport>,
+    pub reports: Vec<WriterReport>,
     /// Reads history, as far as that needs no key.
     pub(crate) access: HistoryAccess,
 }

@@ -1,7 +1,7 @@
 //! What a cluster's protection is measured against.
 
 use jiff::{SignedDuration, Timestamp};
-use repository::{lease::this_host, retention::Policy};
+use repository::{lease::this_host, reports::WriterReport, retention::Policy};
 use settings::{ClusterSettings, HISTORY_LAG_ALLOWED, RepositorySettings, Schedule};
 use std::{path::PathBuf, time::Duration};
 
@@ -64,9 +64,8 @@ pub enum ExpectedHistory {
 impl Expectations {
     /// The expectations of a cluster in the config file.
     pub fn configured(cluster: &ClusterSettings, repository: &RepositorySettings) -> Self {
-        let is_history_here = cluster.history_repository() == Some(&repository.name);
+        let is_history_here = cluster.history_repositories().contains(&repository.name);
         let policy = cluster.retention.as_ref().unwrap_or(&repository.retention);
-        let required_drill = cluster.drill.as_ref().filter(|drill| !drill.best_effort);
         Self {
             schedule: cluster.schedule.schedule().ok(),
             stale_after: cluster.stale_after.map(|span| span.0),
@@ -74,13 +73,11 @@ impl Expectations {
                 Some(history) => ExpectedHistory::Enabled(history.segment_age.0),
                 None => ExpectedHistory::Disabled,
             },
-            verify: cluster.verify.as_ref().and_then(|verify| verify.schedule().ok()),
-            drill: required_drill.and_then(|drill| drill.schedule().ok()),
             include: cluster.include.clone(),
             discovery_root: cluster.discovers_files().then(|| "/".into()),
             keys_kept_elsewhere: Some(cluster.keys_kept_elsewhere),
             host: Some(this_host()),
-            writer: None,
+
             recipients: repository
                 .recipients
                 .iter()
@@ -89,13 +86,32 @@ impl Expectations {
             // The size of a backup that is gone is unknown, so a size limit explains any deletion.
             retention: (cluster.prune && policy.has_rule() && policy.max_total_size.is_none())
                 .then(|| policy.clone()),
-            only_keys: None,
-            adopted: None,
-            has_unrecorded_stop: false,
+            ..Self::default().with_checks_of(cluster)
         }
     }
 
-    /// The same for the daemon, which reports under its host's name.
+    /// The expectations of a cluster that an admin host watches. Its writers report their limits.
+    /// `keys` are the public keys of this host's identities.
+    pub fn watched(cluster: &ClusterSettings, reports: &[WriterReport], keys: Vec<String>) -> Self {
+        let reported = Self::reported(reports);
+        Self {
+            stale_after: cluster.stale_after.map(|span| span.0).or(reported.stale_after),
+            keys_kept_elsewhere: cluster.keys_kept_elsewhere.then_some(true),
+            only_keys: (!keys.is_empty()).then_some(keys),
+            ..reported.with_checks_of(cluster)
+        }
+    }
+
+    fn with_checks_of(self, cluster: &ClusterSettings) -> Self {
+        let required_drill = cluster.drill.as_ref().filter(|drill| !drill.best_effort);
+        Self {
+            verify: cluster.verify.as_ref().and_then(|verify| verify.schedule().ok()),
+            drill: required_drill.and_then(|drill| drill.schedule().ok()),
+            ..self
+        }
+    }
+
+    /// The expectations of a configured cluster in the daemon, which reports under its host's name.
     pub fn of_daemon(cluster: &ClusterSettings, repository: &RepositorySettings) -> Self {
         Self { writer: Some(this_host()), ..Self::configured(cluster, repository) }
     }
@@ -112,7 +128,7 @@ impl Expectations {
     }
 
     /// The age at which a backup that finished at `last` is stale.
-    pub(crate) fn age_limit(&self, last: Timestamp) -> SignedDuration {
+    pub fn age_limit(&self, last: Timestamp) -> SignedDuration {
         let limit = match &self.schedule {
             Some(schedule) => schedule.stale_after(self.stale_after, last),
             None => self.stale_after.map(to_signed),

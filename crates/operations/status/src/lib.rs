@@ -46,6 +46,7 @@ mod report;
 mod running;
 mod runs;
 mod sample;
+mod search;
 mod sheet;
 mod writers;
 
@@ -68,3 +69,4 @@ pub use report::{
 };
 pub use running::RunningCluster;
 pub use runs::find_unfinished_run;
+pub use search::{Search, search};

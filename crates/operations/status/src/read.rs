@@ -18,6 +18,7 @@ use jiff::Timestamp;
 use repository::{
     ClusterName, Repository, RepositoryError,
     lease::{LeaseError, read_current_claim},
+    search::{FoundCluster, find_clusters},
 };
 use settings::{ClusterSettings, RepositoryAccess, RepositorySettings, Settings};
 use std::time::Duration;
@@ -47,6 +48,8 @@ pub struct StatusSource {
     settings: Option<RepositorySettings>,
     /// Whether the configured clusters are compared with their backups.
     asks_etcd: bool,
+    /// Whether it is a repository of an admin host.
+    is_watched: bool,
     /// The cluster that the user has named for that comparison.
     named: Option<(ConnectOptions, Vec<Endpoint>)>,
 }
@@ -71,6 +74,7 @@ impl StatusSource {
             configured: Vec::new(),
             settings: None,
             asks_etcd: false,
+            is_watched: false,
             named: None,
         }
     }
@@ -99,11 +103,12 @@ impl StatusSource {
         Self {
             name: repository.name.clone(),
             store: store.map(|access| access.store),
-            keys,
             public_keys: Vec::new(),
+            keys,
             configured: settings.clusters.iter().filter(uses_it).cloned().collect(),
             settings: Some(repository.clone()),
-            asks_etcd: true,
+            asks_etcd: !settings.is_watching(),
+            is_watched: settings.is_watching(),
             named: None,
         }
     }
@@ -168,6 +173,10 @@ impl StatusSource {
         let (cluster, now) = (&facts.listing.cluster, Timestamp::now());
         let configured = self.find_settings(cluster).zip(self.settings.as_ref());
         let mut expected = match configured {
+            Some((cluster, _)) if self.is_watched => {
+                let keys = self.keys.identities().recipients().keys();
+                Expectations::watched(cluster, &facts.reports, keys)
+            }
             Some((cluster, repository)) => Expectations::configured(cluster, repository),
             // The user's limit is for a replica of the repository, which is behind its writers.
             None if stale_after.is_some() => Expectations::default(),
@@ -175,7 +184,7 @@ impl StatusSource {
         };
         expected.stale_after = stale_after.or(expected.stale_after);
         let mut evidence = match (configured, &self.store) {
-            (Some((cluster, repository)), Ok(store)) => {
+            (Some((cluster, repository)), Ok(store)) if !self.is_watched => {
                 Evidence::on_this_host(facts, cluster, (repository, store), &expected, now)
             }
             _ => Evidence::new(facts, &expected, now),
@@ -206,6 +215,30 @@ impl StatusSource {
             None => {}
         }
         judge(cluster, &self.name, &evidence, expected, Timestamp::now())
+    }
+
+    /// Finds the clusters under prefixes of its location, and its own. An outage is remembered, so
+    /// that it is not waited for twice. Any other failure shows when the repository is read.
+    pub async fn search(&mut self) -> Vec<FoundCluster> {
+        let Ok(store) = &self.store else { return Vec::new() };
+        match find_clusters(store).await {
+            Err(error) if error.is_unreachable() => {
+                self.store = Err(report_error(error.into()));
+                Vec::new()
+            }
+            found => found.unwrap_or_default(),
+        }
+    }
+
+    /// Finds the clusters at its location, also under prefixes. Finding none is a problem.
+    pub(crate) async fn find_clusters(&self) -> Result<Vec<FoundCluster>, Finding> {
+        let store = self.store.clone()?;
+        let found = find_clusters(&store).await.map_err(|error| report_error(error.into()))?;
+        if found.is_empty() {
+            self.open_repository().await?;
+            return Err(report_no_backup("the repository has no backups"));
+        }
+        Ok(found)
     }
 
     /// Opens the repository and lists its clusters.
@@ -263,9 +296,11 @@ impl StatusReader<'_> {
         source: StatusSource,
     ) -> (Vec<ClusterStatus>, Vec<UnconfiguredCluster>) {
         let is_filtered = !self.options.clusters.is_empty();
-        let is_discovering = !is_filtered && self.configured.is_empty();
+        // The search has failed or found nothing, which this read explains.
+        let is_unsearched = source.is_watched && source.configured.is_empty();
+        let is_discovering = is_unsearched || !is_filtered && self.configured.is_empty();
         let mut names = self.select_clusters(&source);
-        if is_filtered && names.is_empty() {
+        if is_filtered && names.is_empty() && !is_unsearched {
             return (Vec::new(), Vec::new());
         }
         let entry = |cluster, finding| ClusterStatus::of_finding(cluster, &source.name, finding);

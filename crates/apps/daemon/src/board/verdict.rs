@@ -6,9 +6,9 @@ use jiff::Timestamp;
 use repository::ClusterName;
 use settings::{HookEvent, in_settings};
 use status::{FindingKind, LiveCapture, Severity, judge};
-use std::mem::replace;
+use std::{mem::replace, time::Duration};
 
-fn describe_help(finding: &status::Finding, repository: &str) -> String {
+pub(super) fn describe_help(finding: &status::Finding, repository: &str) -> String {
     in_settings(&finding.help.selecting(&advice::Selection::default().with("repo", [repository])))
 }
 
@@ -40,8 +40,10 @@ impl StatusBoard {
     /// Brings all verdicts up to the time of a request for them. Events follow from `judge`.
     pub(crate) fn renew_verdicts(&self, now: Timestamp) {
         for (place, state) in self.places().iter_mut() {
-            if let Some(cluster) =
-                state.verdict.as_ref().and_then(|verdict| verdict.cluster.clone())
+            // Only a listing shows a watched cluster's new backups, so its verdict does not age.
+            if state.settings.found_at.is_none()
+                && let Some(cluster) =
+                    state.verdict.as_ref().and_then(|verdict| verdict.cluster.clone())
             {
                 state.renew_verdict(&cluster, &place.repository, now);
             }
@@ -74,6 +76,21 @@ impl StatusBoard {
                 error: Some(fell.message.clone()),
                 ..HookMessage::of_place(HookEvent::Damage, cluster, repository, now)
             })
+        })
+    }
+
+    /// The age at which the last backup is stale, and how much of that is left.
+    pub(crate) fn find_age_limit(
+        &self,
+        cluster: &ClusterName,
+        repository: &str,
+        now: Timestamp,
+    ) -> Option<(Duration, Duration)> {
+        self.update(cluster, repository, |state| {
+            let last = state.last_success?;
+            let limit = state.settings.expected.age_limit(last);
+            let left = limit.saturating_sub(now.duration_since(last));
+            Some((limit.unsigned_abs(), left.try_into().unwrap_or_default()))
         })
     }
 
@@ -124,6 +141,11 @@ impl StatusBoard {
             state.check_queue(now);
             let mut events = Vec::new();
             let findings = state.verdict.as_ref().map_or(&[][..], |verdict| &verdict.attention);
+            let mut problems = findings.iter().filter(|found| found.severity == Severity::Problem);
+            state.looks_with_problem = match problems.any(|found| !state.is_postponed(found.kind)) {
+                true => state.looks_with_problem.saturating_add(1),
+                false => 0,
+            };
             let known = findings.iter().map(|it| (it.kind, it.severity));
             let known = known.filter(|it| state.announced.contains(it) || !state.is_postponed(it.0));
             let known: Vec<_> = known.collect();
@@ -136,7 +158,8 @@ impl StatusBoard {
                 };
                 let (kind, error) = (finding.kind.name(), Some(finding.message.clone()));
                 tracing::warn!(%cluster, repository, kind, error, help = describe_help(finding, repository), "needs attention");
-                events.push(HookMessage { error, ..event(occasion, Some(kind)) });
+                let help = Some(describe_help(finding, repository));
+                events.push(HookMessage { error, help, ..event(occasion, Some(kind)) });
             }
             // Without a backup, the limit counts from when one was first expected.
             let last = state.last_success.unwrap_or(state.expected_since);

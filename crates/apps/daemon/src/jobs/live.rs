@@ -3,6 +3,7 @@
 mod defragment;
 mod drill;
 mod history;
+mod watched;
 
 use super::{
     BackupOrder, BackupProgress, CaptureListener, DaemonJobs, Defragmentation, StoreSurvey,
@@ -136,7 +137,10 @@ impl LiveJobs {
 
     async fn survey(&self, cluster: &ClusterName, name: &str) -> Result<StoreSurvey, Failure> {
         let place = self.place(name)?;
-        let create_only = place.is_create_only().await?;
+        let is_watched = self.cluster(cluster)?.is_watched();
+        // The probe writes, and an admin host may have read-only credentials.
+        let create_only =
+            if is_watched { place.store.is_create_only() } else { place.is_create_only().await? };
         // The first backup will make it one.
         let Some(repository) = self.open(name).await? else {
             return Ok(StoreSurvey { create_only, ..StoreSurvey::default() });
@@ -153,6 +157,20 @@ impl LiveJobs {
         let drills = drill::read_results(&facts.drills, &repository, cluster).await;
         let oldest_backup =
             facts.listing.backups.iter().map(|backup| backup.manifest.started).min();
+        let last_scheduled = claim.and_then(|claim| claim.last_scheduled);
+        let survey = StoreSurvey {
+            last_scheduled,
+            oldest_backup,
+            drills,
+            create_only,
+            ..StoreSurvey::default()
+        };
+        if is_watched {
+            let keys = place.identities.recipients().keys();
+            let expected = Expectations::watched(&settings, &facts.reports, keys);
+            let evidence = Evidence::new(&facts, &expected, now);
+            return Ok(StoreSurvey { evidence, expected: Some(expected), ..survey });
+        }
         let place = place.clone();
         let evidence = spawn_blocking(move || {
             let expected = Expectations::of_daemon(&settings, &place.section);
@@ -170,13 +188,7 @@ impl LiveJobs {
             Err(failure) => evidence.running = Some(RunningCluster::unreachable(failure.error)),
         }
         self.place(name)?.superseded().insert(cluster.clone(), evidence.superseded_by);
-        Ok(StoreSurvey {
-            last_scheduled: claim.and_then(|claim| claim.last_scheduled),
-            evidence,
-            oldest_backup,
-            drills,
-            create_only,
-        })
+        Ok(StoreSurvey { evidence, ..survey })
     }
 
     async fn digest_files(&self, cluster: &ClusterName) -> Option<u64> {
@@ -264,8 +276,13 @@ impl LiveJobs {
             return Ok(PruneReport { presumed_locked: locked, ..PruneReport::default() });
         }
         let failed = |error: PruneError| Failure::from(&error);
-        let recipients = vec![place.encoding.recipients.keys()];
-        let options = PruneOptions { recipients, ..PruneOptions::default() };
+        let mut options = PruneOptions::default();
+        if self.cluster(cluster)?.is_watched() {
+            options.witnessed =
+                watched::witness(&repository, name, cluster, self.clock.now()).await?;
+        } else {
+            options.recipients = vec![place.encoding.recipients.keys()];
+        }
         let plan = PrunePlan::new(&repository, cluster, policy, self.clock.now(), options).await;
         let done = self.pruner.execute(plan.map_err(failed)?, &repository).await.map_err(failed)?;
         if let Some(error) = done.failed.first() {
@@ -386,15 +403,29 @@ impl DaemonJobs for LiveJobs {
         self.prune(cluster, repository).boxed()
     }
 
+    fn merge_history<'a>(
+        &'a self,
+        cluster: &'a ClusterName,
+        repository: &'a str,
+    ) -> BoxFuture<'a, Result<(), Failure>> {
+        Box::pin(async move {
+            let Some(repository) = self.open(repository).await? else { return Ok(()) };
+            let merged = watched::merge_history(&repository, cluster, self.clock.now()).await;
+            merged.map_err(|error| Failure::from(&error))
+        })
+    }
+
     fn capture<'a>(
         self: Arc<Self>,
         cluster: &'a ClusterName,
+        repository: &'a str,
         listener: CaptureListener,
         is_backup_pending: watch::Sender<bool>,
         backup_slots: Arc<Semaphore>,
         stop: BoxFuture<'a, ()>,
     ) -> BoxFuture<'a, ()> {
-        self.capture_history(cluster, listener, is_backup_pending, backup_slots, stop).boxed()
+        self.capture_history(cluster, repository, listener, is_backup_pending, backup_slots, stop)
+            .boxed()
     }
 
     fn interrupt(&self) {

@@ -36,7 +36,7 @@ impl ClusterRunner {
         let (cluster, board, clock) = (&self.plan.cluster, &self.shared.board, &self.shared.clock);
         let (mut requests, mut last) = (board.watch_requests(cluster), clock.monotonic());
         let mut has_requested_verification = false;
-        let has_history = self.capture.as_ref().is_some_and(|it| it.repository == repository);
+        let has_history = self.captures.iter().any(|capture| capture.repository == repository);
         while !self.is_stopped() {
             let is_urgent = board.is_store_unreachable(cluster, repository)
                 || board.awaits_remedy(cluster, repository);

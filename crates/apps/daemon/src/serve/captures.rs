@@ -46,11 +46,12 @@ struct CaptureSettings {
 }
 
 impl CaptureSettings {
-    fn of(settings: &Settings, cluster: &ClusterSettings) -> Option<Self> {
-        let repository = settings.repository(cluster.history_repository()?)?.clone();
+    fn of(settings: &Settings, cluster: &ClusterSettings, repository: &str) -> Option<Self> {
+        let repository = settings.repository(repository)?.clone();
         let cluster = cluster.clone();
         Some(Self {
-            history: cluster.history?,
+            // Another repository is another capture.
+            history: HistorySettings { repository: None, ..cluster.history? },
             files: digest_files(&repository),
             repository,
             connection: (cluster.endpoints, cluster.tls, cluster.user, cluster.password_file),
@@ -83,12 +84,15 @@ struct RunningCapture {
     _wanted: oneshot::Sender<()>,
 }
 
-/// The captures of all clusters.
+/// A cluster, and the name of a repository that gets its history.
+type CaptureKey = (ClusterName, String);
+
+/// The captures of all clusters. Each repository has its own, so none waits for another's store.
 #[derive(Default)]
 pub(super) struct Captures {
-    running: BTreeMap<ClusterName, RunningCapture>,
-    /// The latest task of each cluster, which waits for the one before it.
-    tasks: BTreeMap<ClusterName, JoinHandle<()>>,
+    running: BTreeMap<CaptureKey, RunningCapture>,
+    /// The latest task of each, which waits for the one before it.
+    tasks: BTreeMap<CaptureKey, JoinHandle<()>>,
 }
 
 impl Captures {
@@ -97,25 +101,30 @@ impl Captures {
         self.tasks.retain(|_, task| !task.is_finished());
         let mut before = std::mem::take(&mut self.running);
         for cluster in &settings.clusters {
-            let Some(wanted) = CaptureSettings::of(settings, cluster) else { continue };
-            let capture = match before.remove(&cluster.name) {
-                Some(capture) if capture.settings == wanted => capture,
-                _ => self.start(cluster.name.clone(), wanted, shared),
-            };
-            self.running.insert(cluster.name.clone(), capture);
+            for repository in cluster.history_repositories() {
+                let Some(wanted) = CaptureSettings::of(settings, cluster, repository) else {
+                    continue;
+                };
+                let key = (cluster.name.clone(), repository.clone());
+                let capture = match before.remove(&key) {
+                    Some(capture) if capture.settings == wanted => capture,
+                    _ => self.start(key.clone(), wanted, shared),
+                };
+                self.running.insert(key, capture);
+            }
         }
     }
 
     fn start(
         &mut self,
-        cluster: ClusterName,
+        key: CaptureKey,
         settings: CaptureSettings,
         shared: &RunnerContext,
     ) -> RunningCapture {
         let (jobs, board, slots) =
             (shared.jobs.clone(), shared.board.clone(), shared.backups.clone());
         let (tried, has_tried) = watch::channel(false);
-        let name = cluster.clone();
+        let name = key.0.clone();
         board.set_queued(&name, &settings.repository.name, Waiter::CaptureStart, true);
         let listener = move |repository: &str, update| match update {
             CaptureUpdate::NewRepository => board.record_new_repository(&name, repository),
@@ -134,23 +143,25 @@ impl Captures {
         };
         let is_backup_pending = watch::Sender::new(true);
         let (wanted, unwanted) = oneshot::channel();
-        let (name, pending) = (cluster.clone(), is_backup_pending.clone());
-        let earlier = self.tasks.remove(&cluster);
+        let (cluster, repository) = key.clone();
+        let pending = is_backup_pending.clone();
+        let earlier = self.tasks.remove(&key);
         let task = tokio::spawn(async move {
             if let Some(earlier) = earlier {
                 let _ = earlier.await;
             }
-            jobs.capture(&name, Arc::new(listener), pending, slots, unwanted.map(drop).boxed())
-                .await;
+            let stop = unwanted.map(drop).boxed();
+            jobs.capture(&cluster, &repository, Arc::new(listener), pending, slots, stop).await;
         });
-        self.tasks.insert(cluster, task);
+        self.tasks.insert(key, task);
         let repository = settings.repository.name.clone();
         let link = CaptureLink { repository, has_tried, is_backup_pending };
         RunningCapture { settings, link, _wanted: wanted }
     }
 
-    pub(super) fn link(&self, cluster: &ClusterName) -> Option<CaptureLink> {
-        self.running.get(cluster).map(|capture| capture.link.clone())
+    pub(super) fn links(&self, cluster: &ClusterName) -> Vec<CaptureLink> {
+        let own = self.running.iter().filter(|((name, _), _)| name == cluster);
+        own.map(|(_, capture)| capture.link.clone()).collect()
     }
 
     /// The longest that [`stop`](Self::stop) keeps a capture waiting for its turn.
@@ -161,7 +172,7 @@ impl Captures {
     /// Stops all captures, and waits until they have stored what they recorded.
     pub(super) async fn stop(self) {
         let Self { mut running, tasks } = self;
-        let captures = tasks.into_iter().map(|(cluster, task)| (running.remove(&cluster), task));
+        let captures = tasks.into_iter().map(|(key, task)| (running.remove(&key), task));
         let captures = Vec::from_iter(captures);
         stop_in_turn(captures).await;
     }

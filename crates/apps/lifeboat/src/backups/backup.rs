@@ -167,8 +167,9 @@ impl BackupArgs {
         {
             return args.configured_job(context, config, configured, repos, false);
         }
-        let targets =
-            vec![encoding.unwrap_or(&args.encoding).make_target(context.repository()?, false)?];
+        let targets = vec![
+            encoding.unwrap_or(&args.encoding).make_target(context.only_repository()?, false)?,
+        ];
         let options = Options { spool_dir: settings::spool_folder(config), ..Options::default() };
         let options = args.options(options, &targets);
         Ok(Job { cluster: cluster.clone(), source: source()?, targets, options })
@@ -222,6 +223,12 @@ impl BackupArgs {
         context: &CommandContext,
         config: &Settings,
     ) -> Result<Vec<Job>, Failure> {
+        if config.is_watching() {
+            return Err(Failure::usage(
+                "the config file has no `clusters`, so this host takes no backups",
+                "run the command on one of the cluster's hosts",
+            ));
+        }
         if self.encoding.is_given() || context.connection.names_endpoints() {
             return Err(Failure::usage(
                 "endpoint and storage flags cannot be combined with a config file",

@@ -91,9 +91,10 @@ impl ConfirmArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
         context.keys.require_check()?;
         if self.unauthenticated {
-            let request =
-                AdoptRequest { place: context.repository()?, dry_run: self.dry_run, yes: self.yes };
-            return request.run(context);
+            return context.in_each_repository_of_cluster(|context| {
+                let place = context.repository()?;
+                AdoptRequest { place, dry_run: self.dry_run, yes: self.yes }.run(context)
+            });
         }
         let job = block_on(self.prepare_backup(context))?;
         let interrupt = Interrupt::watch()?;
@@ -148,7 +149,7 @@ impl ConfirmArgs {
             ));
         }
         if !uses_flags && (self.encoding.is_given() || context.keys.files.has_flag()) {
-            let place = context.repository()?;
+            let place = context.only_repository()?;
             job.targets = vec![self.encoding.make_target(place, false)?];
         }
         Ok(job)

@@ -6,8 +6,9 @@ use super::{
     history::rewritten::report_copied,
     known,
     list::{unreadable_failure, warn_fallen},
-    named::{BackupNames, NamedBackups, list_rival_backups},
+    named::{BackupNames, NamedBackups, access_without_key, list_rival_backups},
     period::PeriodArgs,
+    rekey::rekey_copies,
 };
 use crate::context::flags;
 use crate::{
@@ -18,11 +19,11 @@ use crate::{
     report::{Exit, Failure, help},
 };
 use advice::Selection;
-use codec::Identities;
-use history::HistoryAccess;
+use codec::Encoding;
 use jiff::Timestamp;
 use jobs::rewrite::{
-    add_other_lines, list_skipped, require_new_writer_key, select_backups, writer_terms,
+    add_other_lines, find_rotated_keys, list_skipped, require_new_writer_key, select_backups,
+    writer_terms,
 };
 use repository::{
     BackupId, ClusterName, Repository,
@@ -32,7 +33,7 @@ use repository::{
     listing::{Listing, Target},
 };
 use serde::Serialize;
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 /// Copy backups and history to another repository
 ///
@@ -83,7 +84,7 @@ impl CopyArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
         self.backups.warn_of_future();
         context.keys.require_check()?;
-        let place = context.repository()?;
+        let place = context.repository_except(Some(&self.to))?;
         let mut to = context.find_repository(Some(&self.to))?;
         // `--identity` is the key of the source.
         to.keys = context.keys.with_only(None);
@@ -142,6 +143,11 @@ impl CopyArgs {
                 }
                 let mut options =
                     self.encrypt_plain_backups(context, options.clone(), &listing, &ids)?;
+                let following = follow_rotation(context, &place, &listing, &to, &options);
+                match unless_interrupted(&interrupt, following).await? {
+                    Err(later) if failure.is_some() => later.warn(),
+                    followed => failure = failure.or(followed.err()),
+                }
                 // The name that selects a backup here must select its copy too.
                 options.pins |= targets.iter().any(|target| is_pin(&listing, target));
                 let report =
@@ -251,6 +257,48 @@ impl CopyArgs {
     }
 }
 
+/// After a rekey of the originals, their new key must open the earlier copies too, including those
+/// whose originals are pruned. Copies that have keys of their own keep them.
+async fn follow_rotation(
+    context: &CommandContext,
+    from: &ChosenRepository,
+    originals: &Listing,
+    to: &Repository,
+    options: &CopyOptions,
+) -> Result<(), Failure> {
+    if originals.backups.iter().all(|backup| backup.manifest.generation == 1) {
+        return Ok(());
+    }
+    let copies = to.backups(&originals.cluster).await?;
+    let Some(keys) = find_rotated_keys(originals, &copies) else { return Ok(()) };
+    let mut encoding = Encoding { tag_keys: to.keys().clone(), ..Encoding::default() };
+    keys.iter().try_for_each(|key| encoding.recipients.add(key))?;
+    if let CopyStorage::Anew { encoding: wanted, .. } = &options.storage
+        && BTreeSet::from_iter(wanted.recipients.keys()) != BTreeSet::from_iter(keys)
+    {
+        return Ok(());
+    }
+    let identities = from.configured_identities()?;
+    let opened_by = [identities.recipients().keys(), encoding.recipients.keys()].concat();
+    let mut sealed = copies.list_all().filter_map(|copy| copy.manifest.encryption.as_ref());
+    if let Some(old) = sealed.find(|old| !old.recipients.iter().any(|key| opened_by.contains(key)))
+    {
+        let cluster = &originals.cluster;
+        return Err(Failure::new(
+            Exit::Refused,
+            format!(
+                "the new key does not open the earlier copies of {cluster} in {}",
+                to.store().url()
+            ),
+            format!(
+                "to re-encrypt them, repeat the command with --identity for the new key and for {}",
+                old.recipients.join(" or ")
+            ),
+        ));
+    }
+    rekey_copies(context.format, to, &copies, &identities, &encoding).await
+}
+
 fn is_pin(listing: &Listing, target: &Target) -> bool {
     matches!(target, Target::Name(name) if listing.backups.iter().any(|backup| backup.pins.contains(name)))
 }
@@ -289,12 +337,7 @@ async fn unless_interrupted<T>(
 
 async fn copy_history(format: Format, history: &HistoryCopy<'_>) -> Result<(), Failure> {
     let Some(copied) = history.run().await? else { return Ok(()) };
-    let originals = HistoryAccess {
-        repository: history.from.clone(),
-        cluster: history.cluster.clone(),
-        identities: Identities::none(),
-        spool_dir: std::env::temp_dir(),
-    };
+    let originals = access_without_key(history.from, history.cluster);
     if let Some((revisions, _)) = originals.verify_names().await?.find_damage() {
         warning!("the source lacks the history of {revisions}, so it was not copied");
     }

@@ -37,9 +37,9 @@ impl HistoryCommand {
         match self {
             Self::Capture(args) => args.run(context),
             Self::Status(args) => args.run(context),
-            Self::Mark(args) => args.run(context),
-            Self::Fill(args) => args.run(context),
-            Self::Base(args) => args.run(context),
+            Self::Mark(args) => context.in_each_history(|context| args.run(context)),
+            Self::Fill(args) => context.in_each_history(|context| args.run(context)),
+            Self::Base(args) => context.in_each_history(|context| args.run(context)),
         }
     }
 }

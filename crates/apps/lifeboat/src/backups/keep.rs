@@ -74,7 +74,7 @@ impl Done<'_> {
 }
 
 impl KeepArgs {
-    pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
+    pub(crate) fn run(&self, context: &CommandContext) -> Result<(), Failure> {
         self.backup.warn_of_future();
         block_on(async {
             let (_, repository, cluster) = context.open_cluster().await?;

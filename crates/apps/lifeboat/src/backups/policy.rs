@@ -59,10 +59,10 @@ fn parse_zone(name: &str) -> Result<TimeZone, String> {
 }
 
 impl PolicyArgs {
-    /// The policy that the flags make, or `base` if there is none of them.
-    pub(crate) fn over(self, base: Option<Policy>) -> Policy {
+    /// The policy that the flags make.
+    pub(crate) fn to_policy(&self) -> Policy {
         let default = Policy::default();
-        let named = Policy {
+        Policy {
             keep_last: self.keep_last.unwrap_or(0),
             keep_hourly: self.keep_hourly.unwrap_or(0),
             keep_daily: self.keep_daily.unwrap_or(0),
@@ -73,8 +73,13 @@ impl PolicyArgs {
             keep_history: self.keep_history,
             max_total_size: self.max_total_size,
             min_backups: self.min_backups.unwrap_or(default.min_backups),
-            time_zone: self.time_zone.unwrap_or(default.time_zone),
-        };
+            time_zone: self.time_zone.clone().unwrap_or(default.time_zone),
+        }
+    }
+
+    /// The same, or `base` if there is none of them.
+    pub(crate) fn over(self, base: Option<Policy>) -> Policy {
+        let named = self.to_policy();
         let policy = match base {
             Some(base) if named == Policy::default() => base,
             _ => named,

@@ -110,7 +110,16 @@ impl PruneOutcome {
 }
 
 impl PruneArgs {
-    pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
+    /// A policy in flags may be meant for only one site, so it needs `--repo` if there are several.
+    pub(crate) fn run_everywhere(&self, context: &CommandContext) -> Result<(), Failure> {
+        if self.policy.to_policy() == Policy::default() {
+            return context.in_each_repository(|context| self.run(context));
+        }
+        context.only_repository()?;
+        self.run(context)
+    }
+
+    fn run(&self, context: &CommandContext) -> Result<(), Failure> {
         block_on(async {
             let place = context.repository()?;
             let config = context.config.settings()?;

@@ -12,15 +12,17 @@ use crate::{
     output::{self, Format},
     report::Failure,
 };
+use codec::{Encoding, Identities};
 use jobs::rewrite::{list_skipped, rekey_cluster, require_new_writer_key, select_backups};
-use repository::{BackupId, ClusterName, Repository, rekey::RekeyedBackup};
+use repository::{BackupId, ClusterName, Repository, listing::Listing, rekey::RekeyedBackup};
 use serde::Serialize;
 
 /// Re-encrypt backups and history with new keys
 ///
 /// The copies encrypted with the old keys are deleted. If the command is
 /// interrupted, each backup and its history stay readable with the old or the new
-/// keys; rerun it to finish.
+/// keys; rerun it to finish. Without --repo, it covers every repository in the
+/// config file that has the cluster.
 ///
 /// Example:
 ///   lifeboat rekey --repo s3://backups/etcd --all --identity old.txt \
@@ -72,7 +74,24 @@ impl DoneJson<'_> {
 }
 
 impl RekeyArgs {
-    pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
+    /// Also covers the config file's other repositories with the cluster, which `copy` may have
+    /// filled. One that cannot be listed counts, so that its failure is reported.
+    pub(crate) fn run_everywhere(&self, context: &CommandContext) -> Result<(), Failure> {
+        let mut names = context.list_repositories_of_cluster()?;
+        let config = context.config.settings()?.filter(|_| !names.is_empty());
+        for section in config.iter().flat_map(|config| &config.repositories) {
+            let has_cluster = async {
+                let store = context.configured_repository(section)?.store;
+                Ok(store.folders("").await?.contains(&context.cluster_name()?.to_string()))
+            };
+            if !names.contains(&section.name) && block_on(has_cluster).unwrap_or(true) {
+                names.push(section.name.clone());
+            }
+        }
+        context.run_in(&names, |context| self.run(context))
+    }
+
+    fn run(&self, context: &CommandContext) -> Result<(), Failure> {
         self.backups.warn_of_future();
         context.keys.require_check()?;
         let mut encoding = self.encoding.read()?;
@@ -122,6 +141,26 @@ impl RekeyArgs {
             report_rekeyed(context.format, &cluster, &history)
         })
     }
+}
+
+/// Re-encrypts a cluster's earlier copies to the keys that a rekey has given their originals.
+pub(super) async fn rekey_copies(
+    format: Format,
+    to: &Repository,
+    copies: &Listing,
+    identities: &Identities,
+    encoding: &Encoding,
+) -> Result<(), Failure> {
+    let cluster = &copies.cluster;
+    info_line!("the originals have new keys; re-encrypting the earlier copies of {cluster}");
+    require_new_writer_key(copies, encoding)?;
+    to.carry_confirmations(copies, encoding).await?;
+    let ids: Vec<_> = copies.backups.iter().map(|backup| backup.id()).collect();
+    let with_history = to.history(cluster).await?.next_number > 1;
+    let report = report_backups(format, cluster, ids.len());
+    let rekeying = rekey_cluster(to, cluster, &ids, with_history, identities, encoding, report);
+    let Some(history) = rekeying.await? else { return Ok(()) };
+    report_rekeyed(format, cluster, &history)
 }
 
 /// Returns a function that prints each backup's result, or a table after the last of `count`.

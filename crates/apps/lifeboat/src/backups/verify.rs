@@ -155,7 +155,7 @@ impl Totals {
 }
 
 impl VerifyArgs {
-    pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
+    pub(crate) fn run(&self, context: &CommandContext) -> Result<(), Failure> {
         self.backups.warn_of_future();
         let place = context.repository()?;
         let objects = self.encryption.load()?.map_or(ObjectScope::IncludedKeys, ObjectScope::Keys);

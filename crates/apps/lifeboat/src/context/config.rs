@@ -75,6 +75,18 @@ impl Config {
         config
     }
 
+    /// The same, with other settings in place of those in the selected file.
+    pub(super) fn with_settings(&self, settings: Settings) -> Self {
+        let mut config = self.clone();
+        if let Some((file, _)) = &mut config.selected {
+            *file = Arc::new(ConfigFile { path: file.path.clone(), loaded: Ok(settings).into() });
+            if file.path == config.default.path {
+                config.default = file.clone();
+            }
+        }
+        config
+    }
+
     /// For a command that has just written the default file.
     pub(crate) fn reread_default() -> Self {
         Self::new(true).with_file(DEFAULT_FILE.as_ref())

@@ -36,8 +36,23 @@ impl CommandContext {
         self.config.file().is_some() || self.repos.first().is_some()
     }
 
-    /// The repository that is meant.
+    /// The repository that is named, or else the cluster's one with the most data.
     pub(crate) fn repository(&self) -> Result<ChosenRepository, Failure> {
+        self.repository_except(None)
+    }
+
+    /// The same, but this one is never chosen.
+    pub(crate) fn repository_except(
+        &self,
+        except: Option<&str>,
+    ) -> Result<ChosenRepository, Failure> {
+        let config = self.config.settings()?;
+        let chosen = || self.choose_repository(config?, except);
+        self.find_repository(self.repos.first().cloned().or_else(chosen).as_deref())
+    }
+
+    /// The repository that is named, or else the only one. A command that writes chooses none.
+    pub(crate) fn only_repository(&self) -> Result<ChosenRepository, Failure> {
         self.find_repository(self.repos.first().map(String::as_str))
     }
 
@@ -65,7 +80,7 @@ impl CommandContext {
             }
             (Some(config), None) => match config.repositories.as_slice() {
                 [only] => Some(only),
-                several => return Err(ask_which_repository(several)),
+                _ => return Err(ask_which_repository(&self.list_candidates(config))),
             },
             (None, _) => None,
         };
@@ -218,8 +233,7 @@ pub(crate) fn ask_for_repository() -> Failure {
     )
 }
 
-fn ask_which_repository(several: &[RepositorySettings]) -> Failure {
-    let names: Vec<_> = several.iter().map(|repository| repository.name.as_str()).collect();
+fn ask_which_repository(names: &[String]) -> Failure {
     Failure::usage(
         format!("the config file defines several repositories: {}", names.join(", ")),
         "select one with --repo",

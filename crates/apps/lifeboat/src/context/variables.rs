@@ -59,6 +59,10 @@ impl<T: Clone> Setting<T> {
         Self::new(Vec::from_iter(flag), self.variable.clone())
     }
 
+    pub(super) fn without_value() -> Self {
+        Self::new(Vec::new(), None)
+    }
+
     /// The values that apply.
     pub(crate) fn all(&self) -> &[T] {
         if self.flags.is_empty() { self.variable.as_slice() } else { &self.flags }

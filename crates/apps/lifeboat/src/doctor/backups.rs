@@ -97,12 +97,7 @@ impl Backups {
 
     /// The repository and the cluster, for another command.
     pub(super) fn selection(&self) -> Selection {
-        let has_several = self.config().is_some_and(|it| it.repositories.len() > 1);
-        let own = self.settings().filter(|_| has_several);
-        let own = own
-            .and_then(|it| it.history_repository().or(it.repositories.first().map(String::as_str)));
-        let selection = Selection::default()
-            .with("repo", self.context.repos.first().map(String::as_str).or(own));
+        let selection = Selection::default().with("repo", self.context.repos.first());
         selection.with("cluster", [self.cluster.as_str()])
     }
 

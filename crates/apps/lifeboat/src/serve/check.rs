@@ -1,13 +1,13 @@
 //! `config check`: validates the file, then tests what the daemon will do with it.
 
-use super::{config_flag, find_config_file};
+use super::{config_flag, find_config_file, notify};
 use crate::{
     context::{CommandContext, block_on},
     output::{self, Format},
     report::{Exit, Failure},
 };
 use settings::{DEFAULT_FILE, ProbeScope, Problem, SettingsError};
-use setup::{ConfigCheck, UNIT, probe_inside_service};
+use setup::{ConfigCheck, UNIT, load_inside_service, probe_inside_service};
 use std::path::{Path, PathBuf};
 
 /// Validate a config file and test what the daemon will do
@@ -31,6 +31,10 @@ pub(crate) struct ConfigCheckArgs {
     #[arg(long)]
     offline: bool,
 
+    /// Only send a test message to the hooks, except those that are only for `success`
+    #[arg(long, conflicts_with = "offline")]
+    notify: bool,
+
     /// Print only the failed tests, as JSON; used inside the service's sandbox
     #[arg(long, hide = true)]
     in_service: bool,
@@ -49,6 +53,13 @@ impl ConfigCheckArgs {
     pub(super) fn run(self, context: &CommandContext) -> Result<(), Failure> {
         let file = find_config_file(context)?;
         let scope = if self.offline { ProbeScope::Offline } else { ProbeScope::Online };
+        if self.notify && self.in_service {
+            let results = notify::send(&load_inside_service(file)?);
+            return output::print_result(&output::to_json_line(&results));
+        }
+        if self.notify {
+            return notify::run(file, context.format);
+        }
         if self.in_service {
             let found = block_on(async { Ok(probe_inside_service(file, scope).await?) })?;
             return output::print_result(&output::to_json_line(&found));
@@ -64,7 +75,7 @@ impl ConfigCheckArgs {
         let is_own = Path::new(DEFAULT_FILE)
             .canonicalize()
             .is_ok_and(|it| file.canonicalize().ok() == Some(it));
-        if is_own && rustix::process::geteuid().is_root() {
+        if is_own && report.summary.watched.is_none() && rustix::process::geteuid().is_root() {
             let recovery = crate::recover::RecoveryCheck::run(context.config.default_settings()?)?;
             report.summary.notes.extend(recovery.warnings());
             recovery.store_containers();

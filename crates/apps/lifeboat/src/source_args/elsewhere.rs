@@ -16,7 +16,8 @@ pub(crate) fn find_elsewhere(context: &CommandContext) -> Elsewhere {
     spool_dirs.extend(config.and_then(|config| config.spool.clone()));
     spool_dirs.dedup();
     let configured = config.zip(cluster.as_ref());
-    let repositories = configured.map(|(config, name)| open_repositories(config, name));
+    let named = context.repos.first().map_or("", String::as_str);
+    let repositories = configured.map(|(config, name)| open_repositories(config, name, named));
     Elsewhere { spool_dirs, repositories: repositories.unwrap_or_default(), cluster }
 }
 
@@ -30,8 +31,14 @@ pub(super) fn add_named_repository(context: &CommandContext, elsewhere: &mut Els
     }
 }
 
-fn open_repositories(config: &Settings, cluster: &ClusterName) -> Vec<(String, Store)> {
+fn open_repositories(
+    config: &Settings,
+    cluster: &ClusterName,
+    named: &str,
+) -> Vec<(String, Store)> {
     let names = config.cluster(cluster).into_iter().flat_map(|cluster| &cluster.repositories);
+    // Under another prefix, the same name is another cluster.
+    let names = names.filter(|name| config.split_name(name).1 == config.split_name(named).1);
     let open = |name: &String| {
         let settings = config.repository(name)?;
         let access = RepositoryAccess::open_without_identities(settings, WhileWaiting::default());

@@ -112,3 +112,24 @@ fn after_a_rekey_only_the_new_keys_open_backups() {
     }
     assert_eq!(json.stdout.lines().count(), 2, "{json}");
 }
+
+#[test]
+fn copy_after_a_rekey_gives_the_earlier_copies_the_new_key() {
+    let folders = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let [old, new] = folders.each_ref().map(|folder| Keys::make_in(folder.path()));
+    let source = Repo::folder(&folders[0].path().join("repo"));
+    let archive = Repo::folder(&folders[0].path().join("archive"));
+    let with_old = source.clone().encrypted(&old);
+    with_old.backup(&snapshot()).ok();
+    with_old.backup(&snapshot()).ok();
+    let copy = ["copy", "--all", "--to", &archive.url];
+    source.run(copy).ok();
+
+    with_old.run(["prune", "--keep-last", "1"]).ok();
+    let both = ["--identity", text(&old.identity), "--identity", text(&new.identity)];
+    source.run([&["rekey", "--all", "--recipient", &new.recipient][..], &both].concat()).ok();
+    source.run(copy).code_is(5).stderr_has(&["does not open the earlier copies", &old.recipient]);
+    source.run([&copy[..], &both].concat()).ok();
+    assert_eq!(archive.clone().encrypted(&new).verify_all().len(), 2);
+    source.run(copy).ok();
+}

@@ -4,6 +4,7 @@
 //! later such minute make the next slot due at once. Needs the servers that `tools/install.sh test` brings.
 
 mod access;
+mod admin_host;
 mod check;
 mod defragment;
 mod drills;
@@ -14,6 +15,7 @@ mod pair;
 mod protected;
 mod recoverable;
 mod secrets;
+mod sites;
 mod status;
 mod stop;
 mod told;

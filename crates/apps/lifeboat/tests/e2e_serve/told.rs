@@ -26,8 +26,10 @@ impl Webhook {
             for stream in listener.incoming() {
                 let mut stream = stream.unwrap();
                 let (mut request, mut buffer) = (String::new(), [0; 4096]);
-                // An event is one JSON object at the end.
-                while !request.ends_with('}') {
+                // An event is one JSON object at the end, and a heartbeat has no body.
+                let is_heartbeat =
+                    |text: &str| text.starts_with("GET ") && text.ends_with("\r\n\r\n");
+                while !request.ends_with('}') && !is_heartbeat(&request) {
                     let read = stream.read(&mut buffer).unwrap();
                     assert!(read > 0, "half a request: {request}");
                     request += std::str::from_utf8(&buffer[..read]).unwrap();

@@ -23,7 +23,7 @@ use repository::{
     listing::{ListedBackup, Listing},
 };
 use std::{collections::BTreeSet, pin::pin, time::Duration};
-use stores::ObjectLock;
+
 use tokio::{
     sync::SemaphorePermit,
     time::{Instant, timeout},
@@ -265,8 +265,12 @@ impl<'c> Recording<'c> {
     ) -> Option<()> {
         if state.merging.is_some_and(|(is_merging, _)| is_merging) {
             let merged = self.unless_ended(self.merge_all(access, catalog)).await?;
-            // That happens without the permission to delete, for example.
-            if self.capture.report(CaptureActivity::Merge, merged).is_none() {
+            // A host that may not delete leaves the merging to an admin host.
+            let is_denied = matches!(
+                &merged,
+                Err(HistoryError::Repository(RepositoryError::Store(error))) if error.is_denied()
+            );
+            if is_denied || self.capture.report(CaptureActivity::Merge, merged).is_none() {
                 state.merging = Some((false, Instant::now()));
             }
         }
@@ -296,7 +300,9 @@ impl<'c> Recording<'c> {
         }
         capture.guard_once(repository).await?;
         if state.merging.is_none_or(|(_, decided)| decided.elapsed() >= MERGE_DECISION_LASTS) {
-            state.merging = self.can_delete_segments(&access).await?.map(|it| (it, Instant::now()));
+            let latest = *capture.last_stored.borrow();
+            let can_delete = repository.can_delete_segments(cluster, latest).await?;
+            state.merging = can_delete.map(|can_delete| (can_delete, Instant::now()));
         }
         match state.merging {
             Some((false, _)) => capture.copies.clear(),
@@ -328,29 +334,6 @@ impl<'c> Recording<'c> {
         }
         (capture.tell)(CaptureEvent::Surveyed(Box::new(survey.status.clone())));
         Ok((access, survey))
-    }
-
-    /// Returns false under object lock, where a merge would only add copies, and `None` if that is
-    /// unknown. Only a new segment is evidence: other objects may be older than the lock rule.
-    async fn can_delete_segments(
-        &self,
-        HistoryAccess { repository, cluster, .. }: &HistoryAccess,
-    ) -> Result<Option<bool>, RepositoryError> {
-        let store = repository.store();
-        if store.is_directory() {
-            return Ok(Some(true));
-        }
-        let Some(latest) = *self.capture.last_stored.borrow() else { return Ok(None) };
-        let path = latest.path(cluster);
-        let is_open = match store.object_lock(Some(&path)).await {
-            // Either the store reports no locks, or the segment is gone.
-            Ok(ObjectLock::Untold) => store.size(&path).await.map(|_| true),
-            lock => lock.map(|lock| lock == ObjectLock::Open),
-        };
-        match is_open {
-            Err(error) if error.is_unreachable() => Err(error.into()),
-            is_open => Ok(is_open.ok()),
-        }
     }
 
     /// Recreates what a lifecycle rule has deleted. The recording knows its own timeline's cluster

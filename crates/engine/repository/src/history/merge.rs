@@ -6,7 +6,7 @@
 use super::{Block, ListedSegment, SegmentName, TimelineHistory};
 use crate::{ClusterName, Repository, RepositoryError};
 use jiff::Timestamp;
-use stores::StoreError;
+use stores::{ObjectLock, StoreError};
 
 /// No merge makes a segment larger than this, because segments are read whole.
 pub const SEGMENT_BYTES_MAX: u64 = 8 << 20;
@@ -18,6 +18,30 @@ const WINDOWS: [i64; 2] = [3600, 300];
 const SETTLE_SECONDS: i64 = 60;
 
 impl Repository {
+    /// Returns false under object lock, where a merge would only add copies, and `None` if that is
+    /// unknown. Only a new segment is evidence: other objects may be older than the lock rule.
+    pub async fn can_delete_segments(
+        &self,
+        cluster: &ClusterName,
+        latest: Option<SegmentName>,
+    ) -> Result<Option<bool>, RepositoryError> {
+        let store = self.store();
+        if store.is_directory() {
+            return Ok(Some(true));
+        }
+        let Some(latest) = latest else { return Ok(None) };
+        let path = latest.path(cluster);
+        let is_open = match store.object_lock(Some(&path)).await {
+            // Either the store reports no locks, or the segment is gone.
+            Ok(ObjectLock::Untold) => store.size(&path).await.map(|_| true),
+            lock => lock.map(|lock| lock == ObjectLock::Open),
+        };
+        match is_open {
+            Err(error) if error.is_unreachable() => Err(error.into()),
+            is_open => Ok(is_open.ok()),
+        }
+    }
+
     /// Makes one pass over a timeline. Damaged segments are left as they are, for a verification to find.
     /// A part is not downloaded if `find_copy` returns the blocks that match its name.
     pub async fn merge_segments(

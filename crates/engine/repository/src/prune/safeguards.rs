@@ -5,9 +5,35 @@ use crate::{
     lineage::SharedName,
     listing::{FallenRevision, Listing},
     manifest::IncludedFiles,
-    retention::{RetentionDecision, RetentionReason},
+    retention::{
+        Policy, RetentionCandidate, RetentionDecision, RetentionReason, Soundness, decide_all,
+    },
 };
-use std::{cmp::Reverse, path::Path};
+use jiff::Timestamp;
+use std::{cmp::Reverse, collections::BTreeSet, path::Path};
+
+/// Applies the policy to the witnessed backups alone. A note of damage has no tag, so it does not
+/// count here.
+pub(super) fn keep_witnessed(
+    listing: &Listing,
+    witnessed: &BTreeSet<BackupId>,
+    policy: &Policy,
+    now: Timestamp,
+    decisions: &mut [RetentionDecision],
+) {
+    let backups = listing.backups.iter().filter(|backup| witnessed.contains(&backup.id()));
+    let candidates: Vec<_> = backups
+        .map(|backup| RetentionCandidate { soundness: Soundness::Verified, ..backup.candidate() })
+        .collect();
+    let alone = decide_all(&candidates, now, policy).into_iter();
+    let kept: BTreeSet<_> = alone.filter(|alone| alone.keep).map(|alone| alone.id).collect();
+    for decision in decisions.iter_mut().filter(|decision| !decision.keep) {
+        if kept.contains(&decision.id) {
+            decision.keep = true;
+            decision.reasons = vec![RetentionReason::Witnessed];
+        }
+    }
+}
 
 /// Keeps the backup with the highest revision while a later one may only be old data.
 pub(super) fn keep_highest(fallen: &FallenRevision, decisions: &mut [RetentionDecision]) {

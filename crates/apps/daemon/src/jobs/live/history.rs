@@ -28,13 +28,14 @@ impl LiveJobs {
     pub(super) async fn capture_history(
         self: Arc<Self>,
         cluster: &ClusterName,
+        repository: &str,
         listener: CaptureListener,
         is_backup_pending: watch::Sender<bool>,
         backup_slots: Arc<Semaphore>,
         stop: impl Future<Output = ()>,
     ) {
         let Some(cluster) = self.clusters.get(cluster).cloned() else { return };
-        let place = cluster.history_repository().and_then(|name| self.places.get(name)).cloned();
+        let place = self.places.get(repository).cloned();
         let Some((history, place)) = cluster.history.clone().zip(place) else { return };
         let owner = ConfiguredCapture {
             backup_options: self.backup_options[&cluster.name].clone(),

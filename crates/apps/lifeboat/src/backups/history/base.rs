@@ -22,7 +22,7 @@ pub(crate) struct BaseArgs {
 }
 
 impl BaseArgs {
-    pub(super) fn run(self, context: &CommandContext) -> Result<(), Failure> {
+    pub(super) fn run(&self, context: &CommandContext) -> Result<(), Failure> {
         let interrupt = Interrupt::watch()?;
         let (made, cluster) = block_on(async {
             let (access, target) = self.write.open(context).await?;

@@ -85,7 +85,9 @@ impl CaptureArgs {
         let defaults = named.and_then(|named| named.history.clone()).unwrap_or_default();
         let options = self.choose_options(defaults.to_capture_options())?;
         let repo = context.repos.first().map(String::as_str);
-        let place = context.find_repository(repo.or_else(|| named?.history_repository()))?;
+        let place = context.find_repository(
+            repo.or_else(|| named?.history_repositories().first().map(String::as_str)),
+        )?;
         let spool_dir = context.spool_dir(write.spool_dir.as_ref())?;
         let config = config.filter(|_| !context.connection.names_endpoints());
         let mut backup_options = backup::Options::default();

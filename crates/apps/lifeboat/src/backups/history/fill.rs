@@ -31,11 +31,11 @@ pub(crate) struct FillArgs {
 }
 
 impl FillArgs {
-    pub(super) fn run(self, context: &CommandContext) -> Result<(), Failure> {
+    pub(super) fn run(&self, context: &CommandContext) -> Result<(), Failure> {
         let (cluster, results) = block_on(async {
             let (access, target) = self.write.open(context).await?;
             let results = access
-                .fill(&StoppedMember::new(self.data_dir, self.wal_dir), &target.encoding)
+                .fill(&StoppedMember::new(&self.data_dir, self.wal_dir.clone()), &target.encoding)
                 .await?;
             Ok((access.cluster, results))
         })?;

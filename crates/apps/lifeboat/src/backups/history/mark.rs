@@ -44,7 +44,7 @@ pub(crate) struct MarkArgs {
 }
 
 impl MarkArgs {
-    pub(super) fn run(self, context: &CommandContext) -> Result<(), Failure> {
+    pub(super) fn run(&self, context: &CommandContext) -> Result<(), Failure> {
         let name = &self.name;
         if !self.remove {
             refuse_reserved_name(name)?;
@@ -75,10 +75,9 @@ impl MarkArgs {
                 identities,
                 spool_dir: std::env::temp_dir(),
             };
-            let mark = match self.at {
+            let mark = match &self.at {
                 Some(point) => {
-                    let (mark, warnings) =
-                        access.mark_point(name, &point, keyring.as_ref()).await?;
+                    let (mark, warnings) = access.mark_point(name, point, keyring.as_ref()).await?;
                     warnings.iter().for_each(|warning| warning!("{warning}"));
                     mark
                 }
