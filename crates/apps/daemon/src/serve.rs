@@ -372,10 +372,9 @@ impl Daemon {
                 Ok(prepared) => {
                     self.searches.found = found;
                     self.apply(prepared);
-                    tracing::info!(
-                        clusters = self.runners.len(),
-                        "watching the clusters in the repositories"
-                    );
+                    let clusters: usize =
+                        self.settings.clusters.iter().map(|each| each.repositories.len()).sum();
+                    tracing::info!(clusters, "watching the clusters in the repositories");
                 }
                 Err(error) => {
                     tracing::error!(error = one_line(&error), "cannot watch the new clusters");

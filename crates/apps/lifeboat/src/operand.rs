@@ -17,6 +17,9 @@ use tokio::time::timeout;
 /// How long the repository is searched for a backup with the name of a file.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// The words that have their own meaning in `log`, `diff` and `drill`.
+pub(crate) const KEYWORDS: [&str; 3] = ["history", "live", "random"];
+
 /// Whether a word is meant as a file.
 pub(crate) fn is_file_name(word: &str) -> bool {
     looks_like_path(word) || Path::new(word).symlink_metadata().is_ok()
@@ -42,8 +45,7 @@ fn find_id(line: &CommandLine<'_>) -> Option<&'static str> {
 /// That argument, if it is an existing path, but is written like the name of a backup.
 pub(crate) fn find_bare_path<'a>(line: &CommandLine<'a>) -> Option<&'a str> {
     let word = line.values_of(find_id(line)?).next()?.to_str()?;
-    // These two words have their own meaning in `log` and `diff`.
-    let is_keyword = ["history", "live"].contains(&word);
+    let is_keyword = KEYWORDS.contains(&word);
     let is_name = word.parse::<PinName>().is_ok() && !looks_like_path(word) && !is_keyword;
     (is_name && Path::new(word).exists()).then_some(word)
 }

@@ -111,8 +111,10 @@ impl StatusArgs {
             stderr_text!("{details}");
         } else if !is_quiet() || !details.is_empty() {
             // Monitoring systems show the first line of stdout, and ignore stderr.
-            let (summary, table) =
-                (summarize(&report, &denied), align(rows) + &render_lag(&report));
+            let config = context.config.usable_settings();
+            let has_own_clusters = config.is_some_and(|config| !config.is_watching());
+            let summary = summarize(&report, &denied);
+            let table = align(rows) + &render_lag(&report, has_own_clusters);
             let separator = if details.is_empty() { "" } else { "\n" };
             let rest = format!("\n\n{table}{separator}{details}");
             output::print_verdict(Tone::of_verdict(report.protected), &summary, &rest)?;
@@ -321,15 +323,16 @@ fn align(mut rows: Vec<Vec<String>>) -> String {
 }
 
 /// Says what a restore would lose, for the clusters that would lose the most.
-fn render_lag(report: &StatusReport) -> String {
-    // Clusters under different prefixes can have the same name.
+///
+/// Only a config file with `clusters` shows that one name in two repositories is one cluster.
+fn render_lag(report: &StatusReport, has_own_clusters: bool) -> String {
     let mut least = BTreeMap::<_, (Lag, &str)>::new();
     for status in &report.clusters {
         let Some((name, lag)) = status.cluster.as_ref().zip(status.lag) else { continue };
-        let id = status.backed_up.as_ref().and_then(|backed_up| backed_up.id.as_ref());
+        let place = (!has_own_clusters).then_some(&status.repository);
         let own = (lag, status.repository.as_str());
         // A recovery takes the repository that has the most.
-        let known = least.entry((name, id)).or_insert(own);
+        let known = least.entry((name, place)).or_insert(own);
         *known = std::cmp::min_by_key(*known, own, |(lag, _)| lag.seconds);
     }
     let mut lags: Vec<_> = least.iter().collect();

@@ -1,6 +1,6 @@
 //! The backups that a command names, for the commands that work on whole backups.
 
-use crate::{report::Failure, source_args::is_point};
+use crate::{operand::KEYWORDS, report::Failure, source_args::is_point};
 use codec::Identities;
 use history::{HistoryAccess, RestorePoint};
 use jiff::Timestamp;
@@ -30,8 +30,7 @@ fn parse_name(text: &str) -> Result<RestorePoint, InvalidPoint> {
 /// Refuses a name for a new pin or mark if commands would take it for something else.
 pub(super) fn refuse_reserved_name(name: &PinName) -> Result<(), Failure> {
     let name = name.to_string();
-    // `drill`, `log` and `diff` each have a word of their own.
-    if is_point(&name) || ["random", "history", "live"].contains(&name.as_str()) {
+    if is_point(&name) || KEYWORDS.contains(&name.as_str()) {
         let message =
             format!("{name} already names a restore point, so it cannot be a pin or a mark");
         return Err(Failure::usage(message, "choose another name"));
