@@ -30,6 +30,8 @@ macro_rules! warning {
     };
 }
 
+mod audit_log;
+mod audit_trail;
 mod backups;
 mod cli;
 mod cobra_arguments;

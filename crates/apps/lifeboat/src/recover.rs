@@ -3,6 +3,7 @@
 mod adopt;
 mod agent;
 mod args;
+mod audit_record;
 mod backup;
 mod check;
 mod confirm;

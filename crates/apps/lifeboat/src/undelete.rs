@@ -9,6 +9,7 @@ mod undo;
 pub(crate) use undo::UndoArgs;
 
 use crate::{
+    audit_trail,
     confirm::confirm,
     context::{CommandContext, block_on},
     inspect::args::{SelectionArgs, ViewArgs, report_view},
@@ -223,6 +224,9 @@ impl UndeleteArgs {
     async fn open_source(&self, context: &CommandContext) -> Result<Inspector, Failure> {
         let mut inspector = open_for_plan(context, &self.view).await?;
         inspector.options.lines = source::LineChoice::Refuse;
+        if !self.dry_run {
+            begin_record("undelete", context, &inspector);
+        }
         Ok(inspector)
     }
 
@@ -317,6 +321,7 @@ impl UndeleteArgs {
 
     /// Prints the plan, and fails if it must not be carried out. Returns false for a dry run.
     fn present(&self, context: &CommandContext, plan: &Plan) -> Result<bool, Failure> {
+        audit_trail::set_subject(describe_for_record(plan));
         render::print_plan(context, plan, self.dry_run)?;
         if plan.changes() == 0 && self.view.at().is_none() && self.since.is_none() && !self.stuck {
             info_line!(
@@ -346,6 +351,25 @@ async fn open_for_plan(context: &CommandContext, view: &ViewArgs) -> Result<Insp
     let mut inspector = view.inspector(context).await?;
     inspector.options.notices = print_notices_for(PointUse::Consult);
     Ok(inspector)
+}
+
+/// Starts the audit record. Its subject follows with the plan.
+fn begin_record(operation: &'static str, context: &CommandContext, inspector: &Inspector) {
+    match &inspector.source {
+        source::Source::Repository(repository, cluster) => {
+            audit_trail::begin(operation, String::new(), repository, cluster);
+        }
+        _ => audit_trail::begin_in_context(operation, String::new(), context),
+    }
+}
+
+/// A record is not encrypted, so it only counts the objects.
+fn describe_for_record(plan: &Plan) -> String {
+    let kind = match plan.target {
+        Target::Manifests { .. } => "files",
+        _ => "changes",
+    };
+    format!("revision {}; planned {kind}: {}", plan.source.revision, plan.changes())
 }
 
 /// An empty value is usually an unset variable, and can select far more than was meant.

@@ -17,6 +17,7 @@
 //! * From then on it uses the spec that it started with, whatever happens to the object.
 //! * An object that is being restored has a finalizer. If it is deleted, the old data are put back first.
 
+mod audit_record;
 pub(crate) mod claims;
 pub mod decide;
 mod from_schedule;
@@ -230,6 +231,9 @@ async fn write_changed_status(
     if status != before {
         context.write_status(restore, status).await?;
         report_progress(context, restore, before, status).await;
+        if status.phase != before.phase {
+            audit_record::record_end(context, restore, status).await;
+        }
     }
     Ok(())
 }

@@ -1,5 +1,6 @@
 //! The pages, and their routes.
 
+mod audit;
 mod chart;
 mod cluster;
 mod drills;
@@ -32,6 +33,7 @@ pub(crate) struct Caches {
     clusters: Cache<ScopeKey, cluster::ClusterData>,
     key_counts: Cache<key_counts::CacheKey, key_counts::HistoryCounts>,
     drills: Cache<drills::CacheKey, drills::Selected>,
+    audit: Cache<audit::CacheKey, ::audit::AuditReport>,
     inside: inside::Caches,
 }
 
@@ -45,6 +47,7 @@ impl Default for Caches {
             key_counts: Cache::new("Counting keys in history", 4, Duration::from_secs(10))
                 .renewed_sooner_if_cheap(),
             drills: Cache::new("Reading drill reports", 4, LISTING_AGE_MAX),
+            audit: Cache::new("Reading the evidence of the period", 2, LISTING_AGE_MAX),
             inside: inside::Caches::default(),
         }
     }
@@ -61,6 +64,8 @@ pub(crate) fn routes() -> Router<Arc<Console>> {
     };
     Router::new()
         .route("/", get(overview::respond))
+        .route(audit::PATH, get(audit::respond))
+        .route(audit::JSON_PATH, get(audit::respond_with_json))
         .route("/clusters/{repository}/{cluster}", page!(Timeline, cluster::show))
         .route("/clusters/{repository}/{cluster}/point", page!(Point, inside::show_point))
         .route("/clusters/{repository}/{cluster}/objects", page!(Objects, inside::show_objects))

@@ -225,6 +225,7 @@ impl LiveJobs {
         };
         let recorder = EventRecorder::new(cluster.name.clone(), places, progress.clone());
         let watcher = progress.pulse.watch_events(recorder.clone().watcher());
+        let (prunes, watcher) = audit::RoomPrunes::watch(&job, watcher);
         let done = move |index, result: &TargetResult| recorder.handle_end(index, result);
         let mut all = self.interrupt.subscribe();
         let interrupted = async move {
@@ -232,7 +233,9 @@ impl LiveJobs {
         };
         let work =
             async move |interrupted| backup::run_and_tell(&job, &watcher, interrupted, done).await;
-        apart(interrupted, work).await.map_err(|error| Failure::from(&error))?;
+        let result = apart(interrupted, work).await;
+        audit::log_unstored(prunes.record().await);
+        result.map_err(|error| Failure::from(&error))?;
         // Who was not told of was still waited for when the daemon was stopped.
         if progress.list_awaited().is_empty() {
             Ok(())
@@ -284,7 +287,11 @@ impl LiveJobs {
             options.recipients = vec![place.encoding.recipients.keys()];
         }
         let plan = PrunePlan::new(&repository, cluster, policy, self.clock.now(), options).await;
-        let done = self.pruner.execute(plan.map_err(failed)?, &repository).await.map_err(failed)?;
+        let plan = plan.map_err(failed)?;
+        let pending = audit::PendingPrune::new(&repository, &plan, Some("daemon".to_owned()));
+        let done = self.pruner.execute(plan, &repository).await;
+        audit::log_unstored(pending.record(&done).await);
+        let done = done.map_err(failed)?;
         if let Some(error) = done.failed.first() {
             return Err(Failure::from(error));
         }

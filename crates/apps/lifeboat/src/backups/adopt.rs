@@ -1,6 +1,7 @@
 //! `confirm --unauthenticated`: accepts backups and history that have no valid tag.
 
 use crate::{
+    audit_trail,
     context::{ChosenRepository, CommandContext, block_on},
     interrupt::{Interrupt, block_on_unless},
     output::{self, Format},
@@ -62,6 +63,9 @@ impl AdoptRequest {
         }
         let confirmed = !self.dry_run && !adoption.is_empty();
         if confirmed {
+            let subject = format!("unauthenticated data; segments: {}", adoption.segments.len());
+            audit_trail::begin("confirm", subject, &repository, &cluster);
+            adoption.backups.iter().for_each(|backup| audit_trail::add_backup(backup.id));
             let interrupt = Interrupt::watch()?;
             if !self.yes {
                 crate::confirm::confirm_unless(Some(&interrupt))?;

@@ -3,6 +3,7 @@
 use super::{adopt::AdoptRequest, backup::BackupArgs, encoding::EncodingArgs, events::Show};
 use crate::context::flags;
 use crate::{
+    audit_trail,
     context::{CommandContext, block_on},
     interrupt::{Interrupt, block_on_unless},
     output::{self, Format},
@@ -105,6 +106,7 @@ impl ConfirmArgs {
             false => output::print_result(&found.describe())?,
         }
         if !self.dry_run && !found.repositories.is_empty() {
+            found.begin_record();
             if !self.yes {
                 crate::confirm::confirm_unless(Some(&interrupt))?;
             }
@@ -293,6 +295,16 @@ impl Confirmation {
              their history; {pin}\n",
             output::escape_to_one_line(&this_host()),
         )
+    }
+
+    fn begin_record(&self) {
+        let RunningCluster { cluster_id, revision, .. } = &self.running;
+        let subject = format!("cluster ID {cluster_id} at revision {revision}");
+        let stores = self.repositories.iter().map(|question| question.opened.store().clone());
+        let destinations = stores.map(|store| Ok((store, self.cluster.clone()))).collect();
+        audit_trail::begin_with("confirm", subject, move || destinations);
+        let backups = self.repositories.iter().filter_map(|question| question.backup);
+        backups.for_each(audit_trail::add_backup);
     }
 
     /// Stores the confirmation, and checks that it has left one line.

@@ -107,10 +107,12 @@ impl Show {
             }
             printer.tell(event);
         });
+        let (prunes, watcher) = audit::RoomPrunes::watch(job, watcher);
         let mut running = std::pin::pin!(backup::run(job, &watcher, interrupted));
         loop {
             if let Ok(report) = tokio::time::timeout(UPLOAD_POLL, &mut running).await {
                 *self.0.bar() = None;
+                crate::audit_trail::note_unstored(prunes.record().await);
                 return report;
             }
             self.0.show_uploads(&job.targets);

@@ -5,6 +5,7 @@ mod rewritten;
 
 use super::{events::Show, restore::name_next_backup, show::plural};
 use crate::{
+    audit_trail,
     commands::findings::print_finding,
     context::{CommandContext, block_on},
     interrupt::Interrupt,
@@ -144,6 +145,9 @@ impl ExportArgs {
                 "--include-to found no files: with --from, only a local k0s or OpenShift backup has any",
                 "omit --include-to, or download the backup first",
             ));
+        }
+        if let Some(point) = point.in_repository() {
+            audit_trail::begin_at_point("export", point);
         }
         self.write(context, point, files.as_ref(), &spool)
     }

@@ -6,6 +6,7 @@ use super::{
 };
 use crate::context::flags;
 use crate::{
+    audit_trail,
     context::{CommandContext, block_on},
     loss::require_acceptance,
     output::{self, Format},
@@ -81,6 +82,7 @@ impl KeepArgs {
             match (&self.name, &self.remove) {
                 (Some(name), _) => self.pin(context, &repository, &cluster, name).await,
                 (_, Some(name)) => {
+                    audit_trail::begin("unpin", format!("pin {name}"), &repository, &cluster);
                     repository.remove_pin(&cluster, name).await?;
                     let done = Done { cluster: &cluster, pin: name.to_string(), name: None };
                     done.tell(context.format, &format!("removed pin {name} of {cluster}"))

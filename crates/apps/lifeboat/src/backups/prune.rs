@@ -3,6 +3,7 @@
 use super::{list::warn_fallen, policy::PolicyArgs};
 use crate::context::flags;
 use crate::{
+    audit_trail,
     context::{CommandContext, block_on, note_skipped},
     output::{self, Format, humanize_bytes},
     report::{Exit, Failure, help},
@@ -184,7 +185,12 @@ impl PruneArgs {
         let (old_revisions, shared_name) = (plan.old_revisions.clone(), plan.shared_name);
         let report = match self.dry_run {
             true => None,
-            false => Some(plan.execute(repository).await?),
+            false => {
+                let pending = audit::PendingPrune::new(repository, &plan, None);
+                let result = plan.execute(repository).await;
+                audit_trail::note_unstored(pending.record(&result).await);
+                Some(result?)
+            }
         };
         if let Some(report) = &report {
             decisions.iter_mut().for_each(|decision| decision.look_up(report));
@@ -267,6 +273,8 @@ async fn begin_anew(
             ),
         ));
     }
+    audit_trail::begin("confirm", "the first after a reset".to_owned(), repository, &cluster);
+    audit_trail::add_backup(id);
     let by = context.variables.text("USER");
     let covers_all = repository.confirm(&listing, id, by, now).await?;
     // If this fails, the next prune releases the points before the confirmed losses.

@@ -7,6 +7,7 @@ use super::{
 };
 use crate::context::flags;
 use crate::{
+    audit_trail,
     context::{CommandContext, block_on},
     loss::require_acceptance,
     output::{self, Format},
@@ -115,6 +116,8 @@ impl RekeyArgs {
             }
             let listing = repository.backups(&cluster).await?;
             let ids = select_backups(&listing, &targets, |_| true)?;
+            let subject = if self.all { "all backups and history" } else { "selected backups" };
+            audit_trail::begin("rekey", subject.to_owned(), &repository, &cluster);
             require_acceptance(&list_skipped(&listing, &targets))?;
             require_new_writer_key(&listing, &encoding)?;
             if self.all {
@@ -171,6 +174,9 @@ fn report_backups(
 ) -> impl FnMut(BackupId, RekeyedBackup) -> Result<(), Failure> {
     let mut rows = Vec::new();
     move |name, rekeyed| {
+        if rekeyed.is_rewritten {
+            audit_trail::add_backup(name);
+        }
         let result = if rekeyed.is_rewritten { "rekeyed" } else { "present" };
         let done = DoneJson { cluster, name, result, locked: rekeyed.locked };
         match format {

@@ -4,6 +4,7 @@ mod plan;
 
 use super::{events::Show, export::report_extracted};
 use crate::{
+    audit_trail,
     commands::findings::print_finding,
     context::{CommandContext, block_on},
     encryption_at_rest::warn_of_key_dependencies,
@@ -112,6 +113,9 @@ impl RestoreArgs {
         let interrupt = Interrupt::watch()?;
         let (point, identity_failure) = block_on(interrupt.cut_short(source.resolve()))?;
         if let Some(point) = point.in_repository() {
+            if !self.new_cluster.dry_run {
+                audit_trail::begin_at_point("restore", point);
+            }
             let context = &context.with_cluster(Some(&point.access.cluster));
             let mut plan = self.plan(context, point.clone(), identity_failure, &interrupt)?;
             let replayed = self.complete_plan(context, &mut plan, &interrupt)?;

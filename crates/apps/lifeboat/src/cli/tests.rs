@@ -151,7 +151,7 @@ fn every_command_that_reads_a_backup_takes_every_form_of_its_name() {
             let mut words = read_example(&command);
             let place = 1 + path.split(' ').count();
             if path == "log" {
-                // Its first operand is required, so it needs no flag.
+                // Its first operand selects the backup, so it needs no flag.
                 words[place] = backup.to_owned();
                 Cli::build_commands().try_get_matches_from(words).unwrap();
                 continue;

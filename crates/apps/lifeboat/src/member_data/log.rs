@@ -1,6 +1,7 @@
 use super::{BaseArgs, RepositoryBackups, args::open_snapshot, report::TimeBoundsJson};
 use crate::context::flags;
 use crate::{
+    audit_log::AuditArgs,
     backups::Show,
     commands::findings::print_finding,
     context::{CommandContext, block_on},
@@ -25,7 +26,7 @@ use std::{
     io::{self, Write},
     num::NonZeroUsize,
     os::unix::ffi::OsStringExt,
-    path::PathBuf,
+    path::{Path, PathBuf},
     time::Duration,
 };
 use units::Revision;
@@ -35,11 +36,14 @@ const FOLLOW_INTERVAL: Duration = Duration::from_millis(200);
 
 const HEADERS: [&str; 7] = ["REVISION", "WRITTEN", "CHANGE", "KEY", "BYTES", "LEASE", "VALUE"];
 
-/// Show the log of puts and deletes, latest first
+/// Show the log of puts and deletes, or the audit records
 ///
 /// Reads a data directory (etcd may be running), a snapshot, a backup or history.
 /// If etcd has purged the start of its WAL, pass --base or --repo. WAL entries
 /// have no timestamps, so their times are estimated from leases and file times.
+///
+/// Without DIR or BACKUP, lists who has restored, undeleted, pruned, unpinned,
+/// confirmed or rekeyed, for all clusters. That needs no key.
 ///
 /// Example:
 ///   lifeboat log /var/lib/etcd /registry/namespaces/ --limit 20
@@ -50,34 +54,34 @@ pub(crate) struct LogArgs {
     /// Data directory or snapshot file; with --repo, `history`, `newest`, a backup name or a point
     /// such as mark:NAME
     #[arg(id = "member_dir", value_name = "DIR|BACKUP")]
-    source: PathBuf,
+    source: Option<PathBuf>,
 
     /// Only keys with this prefix
     #[arg(value_name = "PREFIX")]
     prefix: Option<OsString>,
 
     /// Changes per page; a revision is never split
-    #[arg(long, short = 'n', value_name = "N", default_value = "50")]
+    #[arg(long, short = 'n', value_name = "N", requires = "member_dir", default_value = "50")]
     limit: NonZeroUsize,
 
     /// Only revisions below this one (the next page)
-    #[arg(long, value_name = "REVISION", conflicts_with = "follow", value_parser = clap::value_parser!(i64).range(1..))]
+    #[arg(long, value_name = "REVISION", requires = "member_dir", conflicts_with = "follow", value_parser = clap::value_parser!(i64).range(1..))]
     before: Option<i64>,
 
     /// Timeline of `history` [default: the latest]
-    #[arg(long, value_name = "NUMBER")]
+    #[arg(long, value_name = "NUMBER", requires = "member_dir")]
     timeline: Option<u32>,
 
     /// Also print values, which may contain secrets
-    #[arg(long)]
+    #[arg(long, requires = "member_dir")]
     value: bool,
 
     /// Print oldest first, then follow a running member's changes
-    #[arg(long, short = 'f')]
+    #[arg(long, short = 'f', requires = "member_dir")]
     follow: bool,
 
     /// WAL directory of that member [default: DIR/member/wal]
-    #[arg(long, value_name = "DIR")]
+    #[arg(long, value_name = "DIR", requires = "member_dir")]
     wal_dir: Option<PathBuf>,
 
     #[command(flatten)]
@@ -85,6 +89,9 @@ pub(crate) struct LogArgs {
 
     #[command(flatten)]
     bases: BaseArgs,
+
+    #[command(flatten)]
+    audit: AuditArgs,
 }
 
 /// One line of the JSON output.
@@ -107,15 +114,14 @@ struct ChangeJson<'a> {
 
 impl LogArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
+        let Some(source) = self.source.as_deref() else { return self.audit.run(context) };
         let query = ChangeQuery {
             prefix: self.prefix.clone().unwrap_or_default().into_vec(),
             before: self.before.map_or(Revision::MAX, Revision),
             limit: self.limit.get(),
             with_values: self.value,
         };
-        if self.source.as_os_str() == "history"
-            && (context.has_repository() || !self.source.exists())
-        {
+        if source.as_os_str() == "history" && (context.has_repository() || !source.exists()) {
             return self.print_page(context, &block_on(self.read_history(context, &query))?, "");
         }
         if self.timeline.is_some() {
@@ -125,14 +131,14 @@ impl LogArgs {
                 "omit --timeline",
             ));
         }
-        if !self.source.is_dir() || self.is_chain() {
+        if !source.is_dir() || is_chain(source) {
             return self.print_page(
                 context,
-                &self.read_backup(context, &query)?,
+                &self.read_backup(context, source, &query)?,
                 "an older backup has earlier changes",
             );
         }
-        let member = StoppedMember::new(&self.source, self.wal_dir.clone());
+        let member = StoppedMember::new(source, self.wal_dir.clone());
         let member = self.bases.add_with_repository(context, member, &context.spool_dir(None)?)?;
         let page = list_changes(&member, &query)?;
         page.warnings.iter().for_each(|warning| warning!("{warning}"));
@@ -170,10 +176,11 @@ impl LogArgs {
     fn read_backup(
         &self,
         context: &CommandContext,
+        source: &Path,
         query: &ChangeQuery,
     ) -> Result<ChangePage, Failure> {
         if self.follow {
-            let message = format!("cannot follow {}: not a data directory", self.source.display());
+            let message = format!("cannot follow {}: not a data directory", source.display());
             return Err(Failure::new(
                 Exit::Usage,
                 message,
@@ -181,8 +188,7 @@ impl LogArgs {
             ));
         }
         let spool = context.spool_dir(None)?;
-        let point =
-            self.source.to_str().filter(|_| context.has_repository() && !self.source.exists());
+        let point = source.to_str().filter(|_| context.has_repository() && !source.exists());
         let (snapshot, made) = match point.and_then(|point| point.parse().ok()) {
             // The manual defines this word as the latest backup, without history.
             Some(RestorePoint::Latest) if point == Some("newest") => {
@@ -194,21 +200,15 @@ impl LogArgs {
                 let source = OpenedSource::repository(context, context.repository()?, at, spool)?;
                 block_on(fetch_point(source.with_keyring(self.encryption.load()?)))?
             }
-            None if self.source.is_dir() => {
-                let (from, at) = (FetchFrom::File(self.source.clone()), RestorePoint::Latest);
+            None if source.is_dir() => {
+                let (from, at) = (FetchFrom::File(source.to_owned()), RestorePoint::Latest);
                 let source =
                     OpenedSource::external(from, DigestRule::Required, &context.keys, at, spool)?;
                 block_on(fetch_point(source))?
             }
-            None => (open_snapshot(&self.source, &context.keys, &spool)?, None),
+            None => (open_snapshot(source, &context.keys, &spool)?, None),
         };
         Ok(list_changes_of_snapshot(&snapshot, made, query)?)
-    }
-
-    fn is_chain(&self) -> bool {
-        let from = FetchFrom::File(self.source.clone());
-        !self.source.join("member").exists()
-            && block_on(async { Ok(list_chain(&from).await?) }).is_ok_and(|files| !files.is_empty())
     }
 
     fn print_page(
@@ -284,6 +284,12 @@ impl LogArgs {
         }
         output::align_columns(&rows)
     }
+}
+
+fn is_chain(source: &Path) -> bool {
+    let from = FetchFrom::File(source.to_owned());
+    !source.join("member").exists()
+        && block_on(async { Ok(list_chain(&from).await?) }).is_ok_and(|files| !files.is_empty())
 }
 
 /// Returns the verified snapshot of a point, and the latest time at which it can have been written.

@@ -3,6 +3,7 @@ use super::{
 };
 use crate::context::flags;
 use crate::{
+    audit_trail,
     context::{CommandContext, block_on},
     doctor::{
         cure_check::{CureCheckArgs, describe_refusal, print_dry_run},
@@ -10,6 +11,7 @@ use crate::{
     },
     interrupt::Interrupt,
     loss::{on_loss, print_accepted},
+    other_etcd::is_other_etcd,
     output::{self, Format, humanize_bytes},
     report::{Exit, Failure, help},
     warnings,
@@ -111,6 +113,9 @@ impl RepairArgs {
         if let Some(outdated) = find_outdated_repair(&member)? {
             report_outdated(&outdated);
         }
+        if !dry_run {
+            self.begin_record(context);
+        }
         if self.undo {
             let undone = undo_repair(&member, aside_dir, dry_run, on_loss())?;
             undone.later_writes.iter().for_each(report_later_writes);
@@ -133,6 +138,10 @@ impl RepairArgs {
         };
         let plan =
             repair(&member, options).map_err(|error| self.explain(error, diagnosis.as_ref()))?;
+        let done = if plan.database_bytes.is_some() { "repaired" } else { "unchanged" };
+        let name = &plan.member.name;
+        let revision = plan.state.revision;
+        audit_trail::set_subject(format!("member {name} {done} at revision {revision}"));
         let findings = self.diagnose();
         let has_fault = findings.iter().any(|it| it.severity == Severity::Fault);
         if has_fault {
@@ -146,6 +155,13 @@ impl RepairArgs {
                 text
             }
         })
+    }
+
+    fn begin_record(&self, context: &CommandContext) {
+        if context.has_repository() && !is_other_etcd(context, &self.data_dir) {
+            let operation = if self.undo { "repair --undo" } else { "repair" };
+            audit_trail::begin_in_context(operation, "a data directory".to_owned(), context);
+        }
     }
 
     /// The dry run for doctor.

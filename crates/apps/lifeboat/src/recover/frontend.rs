@@ -2,6 +2,7 @@
 
 use super::{
     args::{ClusterArgs, PatienceArgs, ProgramArgs},
+    audit_record::record_run,
     confirm::confirm_by_name,
     local_member::to_login,
     next_commands::NextCommands,
@@ -79,6 +80,7 @@ impl<S> Frontend for CommandLine<'_, S> {
     }
 
     fn show_plan(&self, plan: &RecoveryPlan, review: &Review) -> Result<(), Failure> {
+        record_run(self.context, plan);
         self.cluster.print_before_run(self.context, plan, review, self.verbose)
     }
 
@@ -92,6 +94,8 @@ impl<S> Frontend for CommandLine<'_, S> {
     }
 
     fn watch_steps(&self, plan: &RecoveryPlan, fleet: Fleet) -> Fleet {
+        // A run that is resumed may show no plan.
+        record_run(self.context, plan);
         // Hosts that fetch the backup themselves need the store's credentials.
         let names = plan.pull.iter().flat_map(|pull| &pull.variables);
         let variables =

@@ -2,6 +2,7 @@
 
 use super::{
     args::PatienceArgs,
+    audit_record::record_rollback,
     confirm::{confirm_by_name, unless_interrupted},
     explain::explain_stop,
     local_member::to_login,
@@ -81,6 +82,7 @@ impl RollbackArgs {
                 plan.spec.cluster, plan.run
             ))?,
             RollbackStage::Needed(state) => {
+                record_rollback(context, &plan);
                 stderr_text!("{}", describe_rollback_start(&plan, state));
                 // Whoever continues a rollback has confirmed it before.
                 if state != RunState::RollingBack {

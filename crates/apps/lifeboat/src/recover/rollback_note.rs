@@ -17,11 +17,7 @@ pub(super) fn note_rollback(context: &CommandContext, plan: &RecoveryPlan, journ
     else {
         return;
     };
-    let backup = plan.other_backup.as_ref().unwrap_or(&plan.backup);
-    let of_spec = || Some(plan.spec.backup.as_ref()?.cluster.as_ref()?.to_string());
-    let name = backup.cluster.clone().or_else(of_spec);
-    let name = name.unwrap_or_else(|| plan.spec.cluster.to_string());
-    let Ok(cluster) = name.parse::<ClusterName>() else { return };
+    let Some(cluster) = find_cluster_name(plan) else { return };
     let note = async |store: Result<Store, Failure>| -> Result<(), Failure> {
         let repository = Repository::open(store?).await?;
         let mut member = built.member_ids.values().next().map(ToString::to_string);
@@ -56,8 +52,15 @@ pub(super) fn note_rollback(context: &CommandContext, plan: &RecoveryPlan, journ
     }
 }
 
+/// The name of the run's cluster in the repositories.
+pub(super) fn find_cluster_name(plan: &RecoveryPlan) -> Option<ClusterName> {
+    let of_spec = || Some(plan.spec.backup.as_ref()?.cluster.as_ref()?.to_string());
+    let name = plan.stored_backup().cluster.clone().or_else(of_spec);
+    name.unwrap_or_else(|| plan.spec.cluster.to_string()).parse().ok()
+}
+
 /// The repositories in the config file and the cluster file, and the one that the run has restored from.
-fn list_stores(
+pub(super) fn list_stores(
     context: &CommandContext,
     plan: &RecoveryPlan,
     cluster: &ClusterName,

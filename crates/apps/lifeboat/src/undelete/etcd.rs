@@ -2,6 +2,7 @@
 
 use super::{UndeleteArgs, render, write_until_interrupted};
 use crate::{
+    audit_trail,
     context::{CommandContext, block_on},
     loss::on_loss,
     report::Failure,
@@ -70,6 +71,9 @@ impl UndeleteArgs {
         let keyring = self.load_live_keyring()?;
         block_on(async {
             let etcd = self.connect(context, None).await?;
+            if !self.dry_run {
+                audit_trail::begin_in_context("undelete --stuck", String::new(), context);
+            }
             let prefix = self.view.etcd_prefix.as_deref();
             let stuck = StuckUndelete::prepare(etcd, selection, prefix, keyring.as_ref()).await?;
             if !self.approve(context, stuck.plan())? {

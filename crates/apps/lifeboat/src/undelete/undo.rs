@@ -144,6 +144,9 @@ impl UndoArgs {
         names: &BTreeSet<NamedChange>,
     ) -> Result<(), Failure> {
         let inspector = super::open_for_plan(context, &self.past.view).await?;
+        if !self.dry_run {
+            super::begin_record("undo", context, &inspector);
+        }
         let read = async || -> Result<_, Failure> {
             let mut timeline = self.past.open(&inspector, selection, Follow::Edits, None).await?;
             check_is_kubernetes(&timeline)?;
@@ -299,6 +302,8 @@ impl UndoArgs {
         undelete::check_releases(&backup, &live, &plan)?;
         dry_run(&client, (&backup, &live), &mut plan).await?;
         plan.next_steps.extend(related.list_next_steps(&plan));
+        let subject = super::describe_for_record(&plan);
+        crate::audit_trail::set_subject(format!("change {} after {subject}", change.id));
         render::print_plan(context, &plan, self.dry_run)?;
         render::check_plan(&plan, self.dry_run)?;
         if self.dry_run {

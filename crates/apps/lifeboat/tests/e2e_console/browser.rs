@@ -102,7 +102,7 @@ fn a_deleted_secret_is_found_and_the_copied_command_restores_it() {
 fn list_pages(objects: &[&str]) -> Vec<String> {
     let pages = ["", "/point?against=mark:before", "/objects", "/drills"].map(String::from);
     let pages = pages.into_iter().chain(objects.iter().map(|query| format!("/object{query}")));
-    pages.map(|page| format!("{PROD}{page}")).chain(["/".to_owned()]).collect()
+    pages.map(|page| format!("{PROD}{page}")).chain(["/audit", "/"].map(String::from)).collect()
 }
 
 /// Opens every page at a width of 390 pixels, with all its rows and notices open.

@@ -156,6 +156,8 @@ fn drills_are_reported_and_problems_come_first() {
     };
     drill("--identity key").ok();
     assert_ne!(drill("").code, Some(0));
+    let mut export = site.cluster_command("export out.db --identity key");
+    Run::of(export.env("SUDO_USER", "<b>eve\u{202e}")).ok();
     let mut files = list_tree(&site.path("repo/zulu")).into_iter();
     fs::remove_file(files.find(|it| it.extension().is_some_and(|it| it == "age")).unwrap())
         .unwrap();
@@ -167,6 +169,18 @@ fn drills_are_reported_and_problems_come_first() {
     let summary = ["1 of 2", "Summary", "Failed", "missing identity", "Passed"];
     let reports = ["Drill of", "--identity", "Drill of", "Recovery time", "Start etcd"];
     assert_has(&console.page(&format!("{PROD}/drills")), &[summary, reports].concat());
+
+    let clusters =
+        [">alpha<", ">prod<", "otherwise at most", "1 of 2 passed", ">zulu<", ">unknown<"];
+    let details = ["Passed", "Failed", "export", "succeeded", r"&lt;b&gt;eve\u{202e} as "];
+    assert_has(&console.page("/audit"), &[&clusters[..], &details].concat());
+    let report: serde_json::Value = serde_json::from_str(&console.page("/audit.json")).unwrap();
+    assert_eq!(report["clusters"][1]["records"][0]["operation"], "export");
+    assert!(report["clusters"][1]["drills"][0]["recovery_seconds"].is_f64(), "{report}");
+    assert!(!console.page("/audit?to=2020-01-01").contains("export"));
+    for path in ["/audit?from=soon", "/audit.json?from=2020-01-02&to=2020-01-01"] {
+        assert_eq!(console.load(path).status, 400, "{path}");
+    }
 }
 
 #[test]

@@ -123,6 +123,14 @@ fn data_that_was_rolled_back_is_neither_protection_nor_the_latest_point() {
     Run::of(&mut command("status")).ok();
     recover().ok();
     scene.assert_serves_old_data("current");
+    let log = Run::of(command("log").arg("--json")).ok();
+    let records = log.stdout.lines().rev().map(|line| serde_json::from_str(line).unwrap());
+    let describe = |record: serde_json::Value| {
+        ["operation", "result"].map(|field| record[field].as_str().unwrap()).join(": ")
+    };
+    let expected =
+        ["recover run: succeeded", "recover rollback: succeeded", "recover run: succeeded"];
+    assert_eq!(Vec::from_iter(records.map(describe)), expected, "{log}");
 }
 
 #[test]

@@ -95,6 +95,9 @@ fn whoever_may_not_is_told_so_by_every_command() {
     // Whoever may read can do all that only reads.
     let reader = repo.as_identity(Identity::ReadOnly);
     assert_eq!(reader.verify_all().len(), 1);
+    let folder = tempfile::tempdir().unwrap();
+    let restore = reader.run(["restore", "--data-dir", text(&folder.path().join("data"))]);
+    restore.ok().stderr_has(&["note: no audit record was stored in s3://backups/etcd"]);
     assert_all_refused(&Case { repo: reader, code: 1, words: denied }, true);
 
     let bucket = Repo::s3(s3.url_in("no-such-bucket", "etcd"));

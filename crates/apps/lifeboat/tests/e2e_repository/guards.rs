@@ -312,6 +312,7 @@ fn every_command_works_after_a_lifecycle_rule_has_deleted_the_older_objects() {
     repo.run(["keep"]).ok();
     repo.run(["restore", "--data-dir", text(&folder.path().join("data"))]).ok();
     repo.run(["copy", "--all", "--to", text(&copy)]).code_is(6).stderr_has(&["is missing"]);
+    fs::remove_dir_all(root.join("_audit")).expect("the restore is recorded");
     assert_eq!(crate::e2e_repository::files(&root), left, "a read-only command has written");
 
     repo.backup(&snapshot()).ok().stderr_has(&["lifeboat.json was missing"]);

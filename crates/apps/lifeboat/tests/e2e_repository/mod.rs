@@ -4,6 +4,7 @@
 //! Needs the servers that `tools/install.sh test` brings; `./test e2e` runs all of it.
 
 mod ahead;
+mod audit;
 mod chains;
 mod configured;
 mod deleted;

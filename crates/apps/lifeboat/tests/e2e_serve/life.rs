@@ -69,6 +69,11 @@ fn each_slot_becomes_a_backup_in_each_repository_and_is_pruned_verified_and_told
         counted("backups_total", number);
     }
     counted("prune_removed_backups_total", 1);
+    // The prunes that have deleted nothing have no record.
+    let log = super::lifeboat().run(["log", "--json", "--repo", text(&settings.path("repo"))]);
+    let record = log.ok().json();
+    assert_eq!(record["trigger"], "daemon");
+    assert_eq!(record["backups"].as_array().unwrap().len(), 1);
 
     // The slot is done, so new settings that only add a verification make no other backup.
     let verify = "  verify: {cron: '* * * * *', sample: 1/1}";

@@ -127,6 +127,10 @@ fn the_config_file_supplies_the_connection_and_the_repository() {
     }
     assert_eq!(target.get("a"), None);
     target.run("undelete --raw --yes a").ok();
+    let log = target.run("log --json").ok().stdout;
+    let record: serde_json::Value = serde_json::from_str(log.lines().next().unwrap()).unwrap();
+    let fields = ["operation", "subject", "result"].map(|field| record[field].as_str().unwrap());
+    assert_eq!(fields, ["undelete", "revision 2; planned changes: 1", "succeeded"]);
     target.run("backup --user ro:hunter2").code_is(6).stderr_has(&["--user is ignored"]);
     assert_eq!(target.get("a").unwrap().value, b"1");
     target.stuck("pvc/data").code_is(2).stderr_has(&["stores no Kubernetes cluster"]);

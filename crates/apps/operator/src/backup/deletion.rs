@@ -213,6 +213,13 @@ async fn delete_backup(
     refuse_to_break_history(&repository, &cluster, id).await?;
     let report = repository.remove(&cluster, id, Timestamp::now()).await;
     let report = report.map_err(|error| Failure::caused_by(&error))?;
+    if !report.removed.is_empty() {
+        let mut record = audit::Record::begin(cluster.clone(), "delete", String::new());
+        record.trigger = Some(format!("EtcdBackup {namespace}/{}", backup.name_any()));
+        record.backups.clone_from(&report.removed);
+        let record = record.finish(audit::Outcome::Succeeded);
+        audit::log_unstored(audit::append(repository.store(), &record).await);
+    }
     if let Some(error) = report.failed.first() {
         return Err(Failure::caused_by(error));
     }

@@ -189,8 +189,10 @@ pub(super) async fn make_backup(
         let notes = notes.clone();
         move |event| notes.lock().unwrap_or_else(PoisonError::into_inner).record_event(event)
     });
+    let (prunes, watcher) = audit::RoomPrunes::watch(&job, watcher);
     let work = async move |interrupted| backup::run(&job, &watcher, interrupted).await;
     let report = apart(interrupted, work).await;
+    audit::log_unstored(prunes.record().await);
     let report = report.map_err(|error: BackupError| Failure::caused_by(&error))?;
     let result = report.results.into_iter().next().expect("a result for the one target");
     let notes = std::mem::take(&mut *notes.lock().unwrap_or_else(PoisonError::into_inner));

@@ -32,7 +32,7 @@ fn find_key(restore: &EtcdRestore) -> u64 {
     hash(&format!("{}/{}", restore.namespace().unwrap_or_default(), restore_key(restore)))
 }
 
-async fn open(
+pub(super) async fn open(
     context: &OperatorContext,
     restore: &EtcdRestore,
     point: &StorePoint,

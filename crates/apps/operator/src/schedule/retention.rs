@@ -191,12 +191,16 @@ pub(super) async fn prune_store(
     let reasons = plan.backups.iter().flat_map(|backup| &backup.decision.reasons);
     let unmanaged =
         reasons.filter(|reason| matches!(reason, RetentionReason::OtherOwner { .. })).count();
-    let report = PRUNER.execute(plan, &repository).await.map_err(failed)?;
+    let namespace = schedule.namespace().unwrap_or_default();
+    let trigger = format!("EtcdBackupSchedule {namespace}/{}", schedule.name_any());
+    let pending = audit::PendingPrune::new(&repository, &plan, Some(trigger));
+    let report = PRUNER.execute(plan, &repository).await;
+    audit::log_unstored(pending.record(&report).await);
+    let report = report.map_err(failed)?;
     backups.retain(|id| !report.removed.contains(id));
     present.extend(backups.iter().map(ToString::to_string));
     let left = backups.len();
     let removed: Vec<_> = report.removed.iter().map(ToString::to_string).collect();
-    let namespace = schedule.namespace().unwrap_or_default();
     let place = metrics::BackupLabels::of_spec(namespace, &schedule.spec.template.spec);
     context.metrics.pruned.get_or_create(&place).inc_by(removed.len() as u64);
     if let Some(error) = report.failed.first() {

@@ -1,7 +1,8 @@
-//! The drill reports of a cluster, laid out to be printed for an audit.
+//! The drill reports of a cluster, with all their steps.
 
 use crate::{
     layout::Page,
+    link::Link,
     problem::{PageError, Problem},
     scope::{Scope, ScopeKey},
     ui::{self, Pager, Tone},
@@ -59,7 +60,9 @@ pub(super) async fn show(scope: &Scope) -> Result<Page, PageError> {
         span.print-only { "Printed " (zone::format_time(Timestamp::now())) }
     };
     let is_filtered = from.or(to).or(only).is_some();
+    let audit = Link::new(super::audit::PATH).with("from", from.unwrap_or_default());
     let actions = html! {
+        a.button href=(audit.with("to", to.unwrap_or_default())) { "Audit report" }
         @if is_filtered { a.button href=(scope.link("drills")) { "All drills" } }
         @if !ids.is_empty() { button.button.primary type="button" data-print { "Print" } }
     };
@@ -126,7 +129,7 @@ fn render_figures(Selected { ids, reports, .. }: &Selected) -> Markup {
     }
 }
 
-fn render_result(passed: bool) -> Markup {
+pub(super) fn render_result(passed: bool) -> Markup {
     if passed { ui::badge(Tone::Good, "Passed") } else { ui::badge(Tone::Bad, "Failed") }
 }
 

@@ -1,6 +1,6 @@
 //! The overview: one row for each cluster of the status report, with problems first.
 
-use super::losses;
+use super::{audit, losses};
 use crate::{
     Console, ConsoleRepository,
     cache::Cached,
@@ -81,7 +81,7 @@ fn render(console: &Console, cached: &Cached<StatusReport>, losses: Markup, url:
         ui::table(&HEADERS, html! { @for status in &shown { (render_row(console, status)) } })
     };
     html! {
-        (ui::heading("Clusters", subtitle, html! {}))
+        (ui::heading("Clusters", subtitle, html! { a.button href=(audit::PATH) { "Audit report" } }))
         (losses)
         (render_stalled(cached.refresh.as_ref()))
         (render_totals(report))

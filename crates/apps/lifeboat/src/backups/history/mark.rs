@@ -1,5 +1,6 @@
 use crate::context::flags;
 use crate::{
+    audit_trail,
     backups::named::refuse_reserved_name,
     context::{CommandContext, block_on},
     encryption_at_rest::EncryptionArgs,
@@ -63,6 +64,7 @@ impl MarkArgs {
             let repository = place.open().await?;
             let cluster = context.select_cluster(&repository).await?;
             if self.remove {
+                audit_trail::begin("unpin", format!("mark {name}"), &repository, &cluster);
                 repository.remove_mark(&cluster, name).await?;
                 return Ok((
                     json!({"cluster": cluster, "name": name.to_string(), "removed": true}),

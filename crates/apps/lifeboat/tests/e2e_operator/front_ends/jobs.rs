@@ -138,6 +138,7 @@ pub(super) async fn prune(cell: &Cell<'_>) -> String {
         }
         other => panic!("{other} does not prune"),
     }
+    assert!(cell.run("log").ok().stdout.contains(" prune "), "{} left no record", cell.front_end);
     let read_time = |it: &Value| it["manifest"]["started"].as_str().unwrap().parse().unwrap();
     let mut kept: Vec<Timestamp> = list_backups(cell).iter().map(read_time).collect();
     kept.sort();
