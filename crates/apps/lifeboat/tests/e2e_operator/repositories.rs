@@ -120,6 +120,7 @@ async fn a_full_store_loses_what_retention_does_not_keep_and_the_backup_is_made(
     };
     let made = world.wait_for_listed("the schedule's backup is made", made).await;
     world.wait_for_event(&made, "MadeRoom").await;
+    assert!(!world.s3.list("full/_audit/").is_empty(), "the prune has no audit record");
     let is_told = |backup: &EtcdBackup| {
         let status = backup.status.clone().unwrap_or_default();
         conditions::get(&status.conditions, "Stored").is_some_and(|told| told.status == "False")

@@ -116,6 +116,7 @@ fn another_cluster_with_a_copied_config_file_neither_takes_the_slot_nor_prunes()
     restore.code_is(5).stderr_has(&["two open timelines"]);
 
     let confirmed = lifeboat().run(["prune", "--repo", repo, "--first-after-reset", "latest"]).ok();
+    assert!(lifeboat().run(["log", "--repo", repo]).ok().stdout.contains(" confirm "));
     let owner =
         format!("now belongs to the cluster with the peer URLs {:?}", clusters[1].peer_url(0));
     assert!(confirmed.stdout.contains(&owner), "{confirmed}");

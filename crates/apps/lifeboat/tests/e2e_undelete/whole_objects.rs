@@ -102,6 +102,8 @@ fn new_owner_is_deleted_without_what_it_has_taken_over(world: &World) {
     );
     world.lifeboat(&format!("undo {creation} --yes")).code_is(5);
     world.lifeboat(&format!("undo {creation},{} --yes", latest_id(world, "owner"))).ok();
+    let log = world.lifeboat("log").ok().stdout;
+    assert!(log.contains(" undo ") && !log.contains("owner"), "{log}");
     world.wait_for("owner", "cm", |all| !all.to_string().contains("claimant"));
     let after = world.get("owner", "secret/db");
     assert_eq!(after["data"], before);

@@ -280,6 +280,7 @@ fn an_upgrade_adopts_earlier_data_and_later_untagged_data_needs_confirmation() {
     assert!(plan.contains(&backup) && plan.contains("history within"), "{plan}");
     assert_eq!(scene.list(KEY, "unauthenticated"), [backup.as_str()]);
     scene.run(&format!("confirm --unauthenticated --yes {KEY}")).ok();
+    assert_eq!(scene.run("log").ok().stdout.matches(" confirm ").count(), 1);
     assert_eq!(scene.restore(&format!("{KEY} --at {backup}")).unwrap(), untagged);
     assert_eq!(scene.find_unauthenticated(), None);
 

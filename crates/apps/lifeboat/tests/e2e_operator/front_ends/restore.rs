@@ -141,6 +141,9 @@ async fn by_operator(cell: &Cell<'_>, at: &str) -> Result<Restored, Refusal> {
         return Err(classify_message(&run.stdout));
     }
     let status = wait_for_phase(world, name, RestorePhase::Succeeded).await.status;
+    // The record follows the status.
+    let find_record = || cell.run("log").stdout.contains(" EtcdRestore ").then_some(());
+    testbed::until("the audit record", find_record, String::new);
     Ok(read_data_dir(&volume.join("m"), json!(status).to_string()))
 }
 
