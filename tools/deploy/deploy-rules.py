@@ -35,7 +35,8 @@ def exported():
     added = re.findall(r'scrape\.add\(\s*"(\w+)",\s*"[^"]*",\s*&self\.(\w+)', source)
     names = [name + "_total" * (field in counters) for name, field in added]
     series = re.findall(r'each\.(\w+)\(\s*"(\w+)"', pathlib.Path("../crates/apps/daemon/src/board/series.rs").read_text())
-    names += [name + "_total" * (kind == "counter") for kind, name in series]
+    suffixes = {"counter": ["_total"], "lag": ["_seconds", "_writes"]}
+    names += [name + suffix for kind, name in series for suffix in suffixes.get(kind, [""])]
     names += re.findall(r'"(history_\w+)"', pathlib.Path("../crates/operations/jobs/src/capture/metrics.rs").read_text())
     return {"lifeboat_" + name for name in names}
 
