@@ -81,7 +81,8 @@ impl AchievedRpo {
             measured.max_by_key(|exposure| exposure.length())
         };
         let worst = find_longest(exposures);
-        let longest_gap = find_longest(list_exposures(evidence, period, |capture| capture.begun));
+        let longest_gap =
+            find_longest(list_exposures(evidence, period, |capture| capture.first_stored));
         let measured_seconds = worst.map(Span::seconds);
         Self {
             seconds: measured_seconds.filter(|_| without_evidence.is_empty()),

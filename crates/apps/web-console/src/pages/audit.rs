@@ -113,7 +113,9 @@ fn render_summary(report: &AuditReport) -> Markup {
         @for (index, cluster) in report.clusters.iter().enumerate() { tr {
             th scope="row" { a href=(format!("#cluster-{index}")) { (cluster.cluster.as_str()) } }
             td.wrap { (cluster.repository) }
-            td.wrap { span.warning.toned[cluster.rpo.seconds.is_none()] { (cluster.rpo.describe()) } }
+            td.wrap {
+                span.warning.toned[cluster.rpo.seconds.is_none()] { (cluster.rpo.describe()) }
+            }
             td { (cluster.describe_drills()) }
             td.number { (show_recovery_time(cluster.longest_recovery_seconds())) }
             td.number { (ui::count(cluster.records.len())) }

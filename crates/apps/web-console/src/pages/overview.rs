@@ -80,8 +80,9 @@ fn render(console: &Console, cached: &Cached<StatusReport>, losses: Markup, url:
     } else {
         ui::table(&HEADERS, html! { @for status in &shown { (render_row(console, status)) } })
     };
+    let actions = html! { a.button href=(audit::PATH) { "Audit report" } };
     html! {
-        (ui::heading("Clusters", subtitle, html! { a.button href=(audit::PATH) { "Audit report" } }))
+        (ui::heading("Clusters", subtitle, actions))
         (losses)
         (render_stalled(cached.refresh.as_ref()))
         (render_totals(report))

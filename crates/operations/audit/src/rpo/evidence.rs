@@ -15,8 +15,8 @@ pub(super) struct Capture {
     pub(super) covers: Timestamp,
     /// By this time, all of it was captured.
     pub(super) stored: Timestamp,
-    /// From this time on, the first part of a segment was. For a backup, it equals `stored`.
-    pub(super) begun: Timestamp,
+    /// When the first part of a segment was captured. For a backup, it equals `stored`.
+    pub(super) first_stored: Timestamp,
 }
 
 /// What a repository shows of a cluster's protection.
@@ -56,7 +56,7 @@ impl Evidence {
         // A file was a backup before it was imported.
         let is_live = manifest.is_of_live_cluster();
         let stored = if is_live { manifest.finished } else { manifest.started };
-        self.captures.push(Capture { covers: manifest.started, stored, begun: stored });
+        self.captures.push(Capture { covers: manifest.started, stored, first_stored: stored });
     }
 
     /// A manifest names the backup before it. So an outage just before a backup that is kept stays
@@ -68,7 +68,7 @@ impl Evidence {
             let time = id.started();
             let earlier = kept.iter().copied().filter(|covers| *covers < time).max();
             self.thinned.extend(earlier.map(|from| Span { from, until: time }));
-            self.captures.push(Capture { covers: time, stored: time, begun: time });
+            self.captures.push(Capture { covers: time, stored: time, first_stored: time });
         }
     }
 
@@ -78,8 +78,12 @@ impl Evidence {
         for name in stretch.timeline.segments_along(stretch.revisions).map(|segment| segment.name) {
             // Changes before the first base, or after damage, cannot be restored.
             if name.until >= base && name.revisions.last <= stretch.revisions.last {
-                let begun = name.from.max(base);
-                self.captures.push(Capture { covers: name.until, stored: name.until, begun });
+                let first_stored = name.from.max(base);
+                self.captures.push(Capture {
+                    covers: name.until,
+                    stored: name.until,
+                    first_stored,
+                });
                 end = end.max(name.until);
             }
         }

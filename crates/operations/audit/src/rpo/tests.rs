@@ -10,15 +10,22 @@ fn span(from: i64, until: i64) -> Span {
 
 /// Backups that take 2 s each.
 fn backups(starts: &[i64]) -> Evidence {
-    let capture =
-        |start: &i64| Capture { covers: at(*start), stored: at(start + 2), begun: at(start + 2) };
+    let capture = |start: &i64| Capture {
+        covers: at(*start),
+        stored: at(start + 2),
+        first_stored: at(start + 2),
+    };
     Evidence { captures: starts.iter().map(capture).collect(), ..Evidence::default() }
 }
 
 /// Adds the segments of one stretch.
 fn with_history(mut evidence: Evidence, segments: &[(i64, i64)]) -> Evidence {
     for &(from, until) in segments {
-        evidence.captures.push(Capture { covers: at(until), stored: at(until), begun: at(from) });
+        evidence.captures.push(Capture {
+            covers: at(until),
+            stored: at(until),
+            first_stored: at(from),
+        });
     }
     evidence.recorded.push(span(segments[0].0, segments[segments.len() - 1].1));
     evidence
