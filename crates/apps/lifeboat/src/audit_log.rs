@@ -4,7 +4,7 @@ use crate::{
     context::CommandContext,
     output::{self, Format, escape_to_one_line},
     report::{Failure, in_flags},
-    status::select_sources,
+    status::search_sources,
 };
 use audit::{
     AuditReport, ClusterReport, ListedRecord, Period, Problem, RPO_METHOD, Record, format_seconds,
@@ -42,7 +42,8 @@ impl AuditArgs {
     pub(crate) fn run(&self, context: &CommandContext) -> Result<(), Failure> {
         let [since, until] = [self.since, self.until].map(|time| time.map(|Moment(time)| time));
         let period = Period::new(since, until, Timestamp::now())?;
-        let sources = select_sources(context)?;
+        let sources = runtime::block_on(search_sources(context))?;
+        let sources: Vec<_> = sources.into_iter().map(|(source, _)| source).collect();
         let named = context.named_clusters()?;
         if self.report {
             let report = runtime::block_on(audit::read_report(&sources, &named, period));

@@ -179,7 +179,7 @@ pub(crate) async fn search_sources(
 }
 
 /// The repository that was named, or else all of the config file.
-pub(crate) fn select_sources(context: &CommandContext) -> Result<Vec<StatusSource>, Failure> {
+fn select_sources(context: &CommandContext) -> Result<Vec<StatusSource>, Failure> {
     let given = match context.keys.read() {
         Err(failure) if context.keys.files.has_flag() => return Err(failure),
         read => read.unwrap_or_default(),

@@ -9,6 +9,7 @@
 //! **Invariant:** an append ends within [`APPEND_TIMEOUT`], and its failure fails no operation.
 //! **Invariant:** a time without evidence never counts as protected.
 
+mod delays;
 mod period;
 mod prunes;
 mod record;
@@ -19,6 +20,7 @@ mod trail;
 #[cfg(test)]
 mod tests;
 
+pub use delays::UploadDelays;
 pub use period::{EmptyPeriod, Period};
 pub use prunes::{PendingPrune, RoomPrunes};
 pub use record::{Outcome, Record};

@@ -1,10 +1,10 @@
 //! Reads the evidence of a period from all clusters of several repositories.
 
-use crate::{AchievedRpo, Period, Record, rpo::Evidence, trail};
+use crate::{AchievedRpo, Period, Record, Span, delays, rpo::Evidence, trail};
 use advice::{Advice, Explain, FailureKind, advise};
 use etcd_live::one_line;
 use futures::{StreamExt, future::LocalBoxFuture, stream};
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use repository::{ClusterName, Repository, RepositoryError, drills::DrillReport};
 use serde::Serialize;
 use status::StatusSource;
@@ -13,6 +13,9 @@ use stores::REQUESTS_PARALLEL;
 
 /// How many clusters are read at once. Each makes parallel requests itself.
 const CLUSTERS_PARALLEL: usize = 8;
+
+/// How long before a period a delay is looked for that lasts into it.
+const DELAY_MAX: SignedDuration = SignedDuration::from_hours(30 * 24);
 
 /// The evidence of a period.
 #[derive(Debug, Serialize)]
@@ -119,8 +122,8 @@ pub fn read_records<'a>(
 ) -> LocalBoxFuture<'a, (Vec<ListedRecord>, Vec<Problem>)> {
     Box::pin(async move {
         let (readers, mut problems) = open_clusters(sources, named, period).await;
-        let reads =
-            stream::iter(readers).map(async |mut reader| (reader.read_records().await, reader));
+        let reads = stream::iter(readers)
+            .map(async |mut reader| (reader.read_records(period).await, reader));
         let mut records = Vec::new();
         for (found, reader) in reads.buffered(CLUSTERS_PARALLEL).collect::<Vec<_>>().await {
             let locate = |record| ListedRecord { repository: reader.source.clone(), record };
@@ -147,6 +150,7 @@ async fn open_clusters(
                 readers.extend(clusters.into_iter().map(|cluster| ClusterReader {
                     source: source.name().to_owned(),
                     repository: repository.clone(),
+                    is_configured: source.expects(&cluster),
                     cluster,
                     period,
                     problems: Vec::new(),
@@ -167,7 +171,7 @@ async fn open_clusters(
     (readers, problems)
 }
 
-/// Also finds the clusters of which only records are left.
+/// Also finds the clusters of which only records are left, and those that never stored anything.
 async fn open_source(
     source: &StatusSource,
 ) -> Result<(Repository, BTreeSet<ClusterName>), Problem> {
@@ -178,6 +182,7 @@ async fn open_source(
     })?;
     let list = async {
         let mut clusters = BTreeSet::from_iter(repository.clusters().await?);
+        clusters.extend(source.list_expected().cloned());
         clusters.extend(trail::list_clusters(repository.store()).await?);
         Ok::<_, RepositoryError>(clusters)
     };
@@ -197,19 +202,27 @@ struct ClusterReader {
     source: String,
     repository: Repository,
     cluster: ClusterName,
+    is_configured: bool,
     period: Period,
     problems: Vec<Problem>,
 }
 
 impl ClusterReader {
-    /// Returns no report for a directory that has nothing of Lifeboat's, unless it was named.
+    /// Returns no report for a directory that has nothing of Lifeboat's, unless it was expected.
     async fn read_report(mut self, is_named: bool) -> (Option<ClusterReport>, Vec<Problem>) {
         let evidence = self.read_evidence().await;
         let drills = self.read_drills().await;
-        let records = self.read_records().await;
+        let since = self.period.since.checked_sub(DELAY_MAX).unwrap_or(Timestamp::MIN);
+        let mut records = self.read_records(Period { since, ..self.period }).await;
+        let late = records.iter().filter(|record| record.operation == delays::OPERATION);
+        let delays =
+            late.map(|record| Span { from: record.started, until: record.finished }).collect();
+        records.retain(|record| self.period.contains(record.started));
         let is_empty = evidence.is_none() && drills.is_empty() && records.is_empty();
-        let is_cluster = is_named || !is_empty || !self.problems.is_empty();
-        let rpo = AchievedRpo::measure(&evidence.unwrap_or_default(), self.period);
+        let is_cluster = is_named || self.is_configured || !is_empty || !self.problems.is_empty();
+        let mut evidence = evidence.unwrap_or_default();
+        evidence.delays = delays;
+        let rpo = AchievedRpo::measure(&evidence, self.period);
         let Self { cluster, source, problems, .. } = self;
         let report = ClusterReport { cluster, repository: source, rpo, drills, records };
         (is_cluster.then_some(report), problems)
@@ -236,8 +249,8 @@ impl ClusterReader {
         results.into_iter().filter_map(|result| self.accept(result)).collect()
     }
 
-    async fn read_records(&mut self) -> Vec<Record> {
-        let results = trail::read_period(self.repository.store(), &self.cluster, self.period).await;
+    async fn read_records(&mut self, period: Period) -> Vec<Record> {
+        let results = trail::read_period(self.repository.store(), &self.cluster, period).await;
         let results = self.accept(results).unwrap_or_default();
         results.into_iter().filter_map(|result| self.accept(result)).collect()
     }

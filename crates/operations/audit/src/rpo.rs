@@ -17,7 +17,7 @@ use serde::Serialize;
 /// What a reader of the figures must know. Every report prints it.
 pub const RPO_METHOD: &str = "The achieved RPO is the longest time without a new backup or history \
     segment. A segment counts at its end, and older history is merged into segments of an hour. \
-    The repository records when data was captured, so a delayed upload or copy is not visible.";
+    An upload that was over 10 s late counts when it arrived, and a copy counts as its original.";
 
 /// A time range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -76,9 +76,11 @@ impl AchievedRpo {
                 _ => without_evidence.push(Span { from, until: exposure.until }),
             }
         }
+        let delays = evidence.delays.iter().copied();
+        let delays = delays.filter(|delay| period.since < delay.until && delay.from < period.until);
         let find_longest = |exposures: Vec<Span>| {
             let measured = exposures.into_iter().filter(|exposure| !evidence.is_pruned(*exposure));
-            measured.max_by_key(|exposure| exposure.length())
+            measured.chain(delays.clone()).max_by_key(|exposure| exposure.length())
         };
         let worst = find_longest(exposures);
         let longest_gap =

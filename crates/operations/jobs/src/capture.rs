@@ -167,13 +167,17 @@ impl<O: CaptureOwner> CaptureSupervisor<O> {
         let Some((inputs, job)) = self.unless_stopped(preparing).await else { return Ok(()) };
         let stop = self.unless_stopped(self.wait_for_other_inputs(inputs)).map(drop);
         let turn = Cell::new(Some(turn));
+        let job = job?;
+        let delays = audit::UploadDelays::new(job.target.store.clone(), job.cluster.clone());
         let handle_event = |event: CaptureEvent| {
-            if matches!(event, CaptureEvent::Watching { .. }) {
-                turn.set(None);
+            match &event {
+                CaptureEvent::Watching { .. } => turn.set(None),
+                CaptureEvent::Stored { segment, .. } => delays.observe(segment),
+                _ => {}
             }
             self.handle_event(event);
         };
-        let outcome = capture(&job?, &handle_event, stop).await;
+        let outcome = capture(&job, &handle_event, stop).await;
         self.update_state(CaptureState::forget_troubles);
         if let Err(error @ HistoryError::Unstored { .. }) = &outcome {
             self.owner.report_event(&one_line(error), true);

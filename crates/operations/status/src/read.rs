@@ -143,9 +143,14 @@ impl StatusSource {
         &self.name
     }
 
+    /// The clusters that the configuration has back up to it.
+    pub fn list_expected(&self) -> impl Iterator<Item = &ClusterName> {
+        self.configured.iter().map(|configured| &configured.name)
+    }
+
     /// Returns true if the configuration has the cluster back up to it.
     pub fn expects(&self, cluster: &ClusterName) -> bool {
-        self.configured.iter().any(|configured| configured.name == *cluster)
+        self.list_expected().any(|name| name == cluster)
     }
 
     /// Opens the repository.

@@ -13,6 +13,7 @@ use crate::{
     output::{self, Format},
     report::Failure,
 };
+use audit::{Outcome, Record};
 use codec::{Encoding, Identities};
 use jobs::rewrite::{list_skipped, rekey_cluster, require_new_writer_key, select_backups};
 use repository::{BackupId, ClusterName, Repository, listing::Listing, rekey::RekeyedBackup};
@@ -156,13 +157,18 @@ pub(super) async fn rekey_copies(
 ) -> Result<(), Failure> {
     let cluster = &copies.cluster;
     info_line!("the originals have new keys; re-encrypting the earlier copies of {cluster}");
+
     require_new_writer_key(copies, encoding)?;
     to.carry_confirmations(copies, encoding).await?;
     let ids: Vec<_> = copies.backups.iter().map(|backup| backup.id()).collect();
     let with_history = to.history(cluster).await?.next_number > 1;
     let report = report_backups(format, cluster, ids.len());
-    let rekeying = rekey_cluster(to, cluster, &ids, with_history, identities, encoding, report);
-    let Some(history) = rekeying.await? else { return Ok(()) };
+    let record = Record::begin(cluster.clone(), "rekey", "the earlier copies".to_owned());
+    let rekeyed =
+        rekey_cluster(to, cluster, &ids, with_history, identities, encoding, report).await;
+    let record = record.finish(if rekeyed.is_ok() { Outcome::Succeeded } else { Outcome::Failed });
+    audit_trail::note_unstored(audit::append(to.store(), &record).await);
+    let Some(history) = rekeyed? else { return Ok(()) };
     report_rekeyed(format, cluster, &history)
 }
 

@@ -4,6 +4,7 @@
 
 use super::{CommandContext, Setting, repository::report_waiting};
 use crate::{
+    audit_trail,
     report::{Exit, Failure},
     source_args::find_elsewhere,
 };
@@ -148,7 +149,9 @@ impl CommandContext {
         let mut failed = Vec::new();
         for name in repositories {
             info_line!("repository {name}:");
-            match run(&self.with_repo(Some(name.clone()))) {
+            let result = run(&self.with_repo(Some(name.clone())));
+            audit_trail::finish(&result);
+            match result {
                 Ok(()) => {}
                 Err(failure) if failure.exit == Exit::Interrupted => return Err(failure),
                 Err(failure) => {

@@ -59,6 +59,7 @@ http: {{listen: '127.0.0.1:0'}}
     for repository in ["near", "far", "archive"] {
         run(&format!("verify --all --repo {repository}")).ok();
         run(&format!("inspect get outage --repo {repository}")).ok();
+        assert!(run(&format!("log --repo {repository}")).ok().stdout.contains("rekey"));
         run(&format!("inspect get both --at before --repo {repository}")).ok();
     }
 }

@@ -27,6 +27,8 @@ pub(crate) struct Evidence {
     pub(super) thinned: Vec<Span>,
     /// The times that history covers without a missing revision.
     pub(super) recorded: Vec<Span>,
+    /// The times for which history has waited for its upload.
+    pub(crate) delays: Vec<Span>,
 }
 
 impl Evidence {

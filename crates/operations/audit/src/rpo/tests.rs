@@ -56,6 +56,11 @@ fn rpo_is_the_longest_wait_and_needs_evidence_for_the_entire_period() {
             thinned(backups(&[50, 160, 180]), 50, 162),
             "unknown for 1m 2s, otherwise at most 22s",
         ),
+        (
+            "a store outage that the spool has covered",
+            Evidence { delays: vec![span(0, 99), span(110, 170)], ..backups(&[90, 120, 150, 180]) },
+            "at most 1m",
+        ),
         ("all of it pruned", thinned(backups(&[50, 300]), 50, 302), "unknown"),
         (
             "history in place of pruned backups",

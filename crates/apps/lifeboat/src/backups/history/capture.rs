@@ -64,9 +64,11 @@ impl CaptureArgs {
     pub(super) fn run(self, context: &CommandContext) -> Result<(), Failure> {
         let (job, interrupt) = (self.make_job(context)?, Interrupt::watch()?);
         let last_stored = std::cell::Cell::new(None);
+        let delays = audit::UploadDelays::new(job.target.store.clone(), job.cluster.clone());
         let tell = |event| {
             print_event(context, &event);
-            if matches!(event, CaptureEvent::Stored { .. }) {
+            if let CaptureEvent::Stored { segment, .. } = &event {
+                delays.observe(segment);
                 last_stored.set(Some(event));
             }
         };
