@@ -47,11 +47,11 @@ pub(crate) struct PolicyArgs {
 
     /// Always keep at least N verified backups [default: 1]
     #[arg(long, help_heading = HEADING, value_name = "N")]
-    min_backups: Option<u32>,
+    pub(crate) min_backups: Option<u32>,
 
     /// Time zone of the periods, such as Europe/Berlin [default: UTC]
     #[arg(long, help_heading = HEADING, value_name = "ZONE", value_parser = parse_zone)]
-    time_zone: Option<TimeZone>,
+    pub(crate) time_zone: Option<TimeZone>,
 }
 
 fn parse_zone(name: &str) -> Result<TimeZone, String> {
