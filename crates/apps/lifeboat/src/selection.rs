@@ -50,7 +50,7 @@ fn read(line: &CommandLine<'_>, variables: &Variables) -> (Selection, Selection)
     }
     // Most commands take only one of these.
     for (name, placeholder) in [("repo", "URL"), ("cluster", "NAME")] {
-        if values(name).count() > 1 {
+        if values(name).count() > 1 || name == "repo" && values("backup").count() > 1 {
             selected = selected.with(name, [placeholder]);
         }
     }

@@ -16,8 +16,7 @@ use crate::{
     member_data::{FileBackup, RepositoryBackups, refuse_unread_wal},
     report::{Exit, Failure},
     source_args::{
-        OpenedSource, PointArg, PointUse, describe_keys, find_elsewhere, print_notices,
-        refuse_point_operand,
+        OpenedSource, PointArg, PointUse, describe_keys, print_notices, refuse_point_operand,
     },
 };
 use ::backup::{fetch::FetchError, import};
@@ -59,7 +58,14 @@ pub(super) fn ask_for_backup() -> Failure {
 #[command(args(flags::repository()), args(flags::keys()))]
 pub(super) struct BackupArgs {
     /// Snapshot file or repository [default: from the cluster file]
-    #[arg(long, value_name = "FILE|REPO", conflicts_with = "repo")]
+    ///
+    /// Repeat it for a cluster with several repositories. Of those that can be read, the one with
+    /// the most data is used.
+    #[arg(id = "backup", long = "backup", value_name = "FILE|REPO", conflicts_with = "repo")]
+    backups: Vec<String>,
+
+    /// The one that is used.
+    #[arg(skip)]
     backup: Option<String>,
 
     /// Point in time: latest, revision:N, time:TIME, mark:NAME, before-delete:KEY,
@@ -151,7 +157,8 @@ fn read_member_lists(source: &mut BackupSource) -> Result<(), Failure> {
 }
 
 impl BackupSelector {
-    pub(super) fn new(context: &CommandContext, flags: BackupArgs) -> Self {
+    pub(super) fn new(context: &CommandContext, mut flags: BackupArgs) -> Self {
+        flags.backup = flags.backups.first().cloned();
         // `--cluster` names the cluster in its file. The repository may have another name for it.
         let context = context.with_cluster(None);
         Self { flags, context, usage: None, live: None, is_repo_chosen: false }
@@ -159,6 +166,7 @@ impl BackupSelector {
 
     /// Takes a snapshot file that is in the place of the cluster file, as if --backup named it.
     pub(super) fn take_operand(&mut self, cluster: &mut ClusterArgs) -> Result<(), Failure> {
+        self.check_listed()?;
         cluster.spec.iter().try_for_each(|spec| refuse_point_operand(&spec.to_string_lossy()))?;
         let Some(file) = cluster.spec.take_if(|file| is_snapshot_file(file)) else { return Ok(()) };
         if self.is_named() {
@@ -288,6 +296,7 @@ impl BackupSelector {
         &mut self,
         spec: &ClusterSpec,
     ) -> Result<Option<BackupSource>, Failure> {
+        self.choose_listed(spec)?;
         if self.wants_most_data(spec) {
             if self.locate_backup(spec) == BackupLocation::Configured
                 && !self.context.has_repository()
@@ -511,7 +520,7 @@ impl BackupSelector {
         };
         if source.usage == PointUse::Compare {
             source.live.clone_from(&self.live);
-            source.elsewhere = find_elsewhere(&selected);
+            source.elsewhere = self.find_other_places(cluster.as_ref());
         }
         let point = block_on(resolve_point(source.with_keyring(self.flags.encryption.load()?)))?;
         Ok(BackupSource::of_point(point, self.to_reader()))

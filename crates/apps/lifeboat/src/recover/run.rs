@@ -24,6 +24,7 @@ use crate::{
     source_args::{PointUse, query_live_state},
 };
 use doctor::Outcome;
+use hosts::spec::ClusterSpec;
 use recover::{
     DiscoveryError, Recovery, RecoveryFrontend, RecoveryOptions, Review, RunState, RunStore, Start,
 };
@@ -108,6 +109,10 @@ impl RunArgs {
         let mut backup = BackupSelector::new(context, self.backup);
         backup.take_operand(&mut self.cluster)?;
         if let Some(platform) = self.sheet.platform {
+            let cluster = self.discover.cluster.as_deref().and_then(|name| name.parse().ok());
+            let spec =
+                ClusterSpec { cluster: cluster.unwrap_or_default(), ..ClusterSpec::default() };
+            backup.choose_listed(&spec)?;
             print_selected(context, platform, &self.discover, &backup)?;
             return if self.dry_run {
                 Ok(())

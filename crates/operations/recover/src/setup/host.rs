@@ -16,7 +16,7 @@ use hosts::{
 };
 use jiff::Timestamp;
 use repository::Manifest;
-use settings::{ClusterSettings, DEFAULT_FILE, Settings};
+use settings::{ClusterSettings, DEFAULT_FILE, RepositorySettings, Settings, local_directory};
 use std::path::{Path, PathBuf};
 use units::Revision;
 
@@ -227,11 +227,19 @@ impl PreparedHost {
         }
         let lacks_password = connection.user != cluster.user;
         self.connection = Some(connection);
-        let repository = cluster.recovery_repository().and_then(|name| settings.repository(name));
+        let all = cluster.repositories.iter().filter_map(|name| settings.repository(name));
+        // The backups resume with the repository that is restored. Another may be lost.
+        let restored = request.point.map(|point| point.access.repository.store().url());
+        let is_restored = |url: &str, repository: &RepositorySettings| match local_directory(url) {
+            Some(directory) => directory == Path::new(&repository.url),
+            None => !repository.url.starts_with('/'),
+        };
+        let repository = restored.and_then(|url| all.clone().find(|own| is_restored(url, own)));
+        let repository = repository.or_else(|| settings.repository(cluster.recovery_repository()?));
         let Some(repository) = repository else { return Ok(()) };
         let needs_key = self.lacks_any(remote, &repository.identities).await?;
-        let needs_credentials =
-            self.lacks_any(remote, repository.credential_files.values()).await?;
+        let credential_files = all.flat_map(|own| own.credential_files.values());
+        let needs_credentials = self.lacks_any(remote, credential_files).await?;
         let state = remote.run_script("systemctl is-enabled lifeboat 2>&1 || true\n").await?;
         let directory = repository.url.starts_with('/').then(|| PathBuf::from(&repository.url));
         let has_own_repository = match directory.as_ref().filter(|_| is_lost) {

@@ -32,19 +32,6 @@ run_lifeboat() {
   timeout 600 "$(command -v lifeboat || echo "$agent")" "$@" --cluster "$cluster" || [ $? = 6 ]
 }
 
-# The repository belongs to the ID that the service's user had on the lost host.
-match_repository_owner() {
-  owner=$(stat -Lc %u "$directory")
-  case $owner in 0 | "$(id -u lifeboat 2>/dev/null)") return ;; esac
-  if getent passwd "$owner" >/dev/null; then
-    advice="help: $directory belongs to another user; unless other hosts share it, run: chown -R lifeboat: '$directory'"
-  elif id lifeboat >/dev/null 2>&1; then
-    usermod --uid "$owner" lifeboat
-  else
-    useradd --system --uid "$owner" --user-group --shell /sbin/nologin --home-dir /var/lib/lifeboat lifeboat
-  fi
-}
-
 list_own_files() { find /etc/lifeboat -maxdepth 1 -type f -exec cksum {} + 2>/dev/null; }
 
 # Records the key, the credentials and whatever else `set_up` has added.
@@ -88,8 +75,14 @@ initialise() {
     echo "error: this host lacks etcd's password; pass --user to \`lifeboat init\`"
     return 1
   fi
-  [ -z "$directory" ] || match_repository_owner
-  (umask 022 && run_lifeboat init --yes >/dev/null) || { echo "${advice-}"; return 1; }
+  (
+    # The variables of a local recovery must not replace the restored settings.
+    unset LIFEBOAT_REPO
+    for name in ENDPOINTS CACERT CERT KEY INSECURE_SKIP_TLS_VERIFY; do
+      unset "LIFEBOAT_$name" "ETCDCTL_$name"
+    done
+    umask 022 && run_lifeboat init --yes >/dev/null
+  )
 }
 
 restart() {
@@ -101,7 +94,6 @@ restart() {
 
 withhold() {
   disable_service 2>/dev/null
-  [ "$needs_init" = false ] || [ ! -d "$directory" ] || match_repository_owner || true
   init=''
   # The config file lacks the parts of the store's location that were in the service's environment.
   for name in AWS_ENDPOINT_URL_S3 AWS_REGION STORAGE_EMULATOR_HOST AZURE_STORAGE_ACCOUNT; do
@@ -115,15 +107,18 @@ withhold() {
   echo "help: at a new address, the original's timeline is still open then; close it: lifeboat confirm --cluster $cluster"
 }
 
-# History takes a moment to start.
+# History takes a moment to start. The limit is a time, because a lost site makes `status` slow.
 wait_for_protection() {
-  for _ in $(seq 30); do
-    if ! is_running || verdict=$(run_lifeboat status 2>&1); then break; fi
+  deadline=$(($(date +%s) + 45))
+  until verdict=$(run_lifeboat status 2>&1); do
     # Waiting does not end a loss.
-    case $verdict in *revision_fell*) break ;; esac
+    case $verdict in *revision_fell*) deadline=0 ;; esac
+    if ! is_running || [ "$(date +%s)" -ge "$deadline" ]; then
+      printf '%s\n' "$verdict"
+      return 1
+    fi
     sleep 1
   done
-  run_lifeboat status
 }
 
 start_backups() {

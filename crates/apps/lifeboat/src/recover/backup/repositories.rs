@@ -1,18 +1,64 @@
-//! Selects the repository with the most data, if the config file gives the cluster several.
+//! Selects the repository with the most data, if the command or the config file names several.
 
 use super::{BackupLocation, BackupSelector};
-use crate::{context::block_on, report::Failure, source_args::find_elsewhere};
+use crate::{
+    context::block_on,
+    report::{Exit, Failure},
+    source_args::find_elsewhere,
+};
+use data_dir::HistoryPoint;
+use history::RestorePoint;
 use hosts::spec::ClusterSpec;
-use recover::{RecoveryPlan, select_cluster};
+use recover::{RecoveryPlan, select_cluster, select_point};
+use repository::ClusterName;
 use source::Elsewhere;
 use stores::Store;
 
 impl BackupSelector {
+    /// Selects one of several `--backup`, as in the recovery sheet of a cluster with two sites.
+    pub(in crate::recover) fn choose_listed(&mut self, spec: &ClusterSpec) -> Result<(), Failure> {
+        if !self.lists_several() {
+            return Ok(());
+        }
+        let elsewhere = self.list_repositories(spec);
+        let choice = block_on(async { Ok(elsewhere.choose_repository().await) })?;
+        let mut skipped = choice.skipped;
+        for url in &self.flags.backups {
+            // A URL that was rejected may contain credentials.
+            if let Err(failure) = self.context.repository_at(url) {
+                skipped.push((crate::selection::remove_credentials(url), failure.to_string()));
+            }
+        }
+        let is_readable = |url: &&String| skipped.iter().all(|(name, _)| name != *url);
+        let first = elsewhere.repositories.iter().map(|(url, _)| url).find(is_readable);
+        // The name of a backup or a mark means the same point in each repository that has it.
+        let wants_latest_data = matches!(
+            select_point(self.repository_point(), spec),
+            Ok(RestorePoint::Latest | RestorePoint::Past(HistoryPoint::Time(_)))
+        );
+        let chosen = if wants_latest_data { choice.name } else { first.cloned() };
+        for (url, reason) in &skipped {
+            stderr_line!("cannot read {url}: {reason}");
+        }
+        // Without a choice, the first one is opened with the usual retries, and reports its error.
+        let url = chosen.unwrap_or_else(|| self.flags.backups[0].clone());
+        if skipped.len() < self.flags.backups.len() {
+            stderr_line!("using repository {url}");
+        }
+        self.use_repository(url);
+        Ok(())
+    }
+
+    /// Selects one of the repositories that the config file gives the cluster.
     pub(super) fn choose_repository(&mut self, spec: &ClusterSpec) -> Result<(), Failure> {
         let elsewhere = self.list_repositories(spec);
-        let [(first, _), _, ..] = &elsewhere.repositories[..] else { return Ok(()) };
+        if elsewhere.repositories.len() < 2 || self.lists_several() {
+            return Ok(());
+        }
         if self.names_no_repository(spec) {
-            self.use_repository(first.clone());
+            let chosen = self.context.with_cluster(elsewhere.cluster.as_ref()).repository()?;
+            self.use_repository(chosen.name);
+            return Ok(());
         }
         let store = self.open_store(spec)?;
         if let Some(name) = block_on(async { Ok(elsewhere.find_later_repository(&store).await) })? {
@@ -28,16 +74,47 @@ impl BackupSelector {
         let Some(name) = chosen.and_then(|request| request.repo.clone()) else { return };
         let repositories = self.list_repositories(&plan.spec).repositories;
         let is_listed = |store: Store| repositories.iter().any(|(_, own)| own.url() == store.url());
-        if self.names_no_repository(&plan.spec) || self.open_store(&plan.spec).is_ok_and(is_listed)
-        {
+        let is_related = match self.lists_several() {
+            true => self.flags.backups.contains(&name),
+            false => {
+                self.names_no_repository(&plan.spec)
+                    || self.open_store(&plan.spec).is_ok_and(is_listed)
+            }
+        };
+        if is_related {
             self.use_repository(name);
         }
+    }
+
+    /// Rejects a snapshot file among several `--backup`, because it cannot be compared.
+    pub(super) fn check_listed(&self) -> Result<(), Failure> {
+        let is_file = |source: &String| std::path::Path::new(source).is_file();
+        if self.lists_several() && self.flags.backups.iter().any(is_file) {
+            let message = "--backup can be repeated only for repositories";
+            return Err(Failure::new(Exit::Usage, message, "pass a snapshot file by itself"));
+        }
+        Ok(())
+    }
+
+    /// The places that may have data of the cluster.
+    pub(super) fn find_other_places(&self, cluster: Option<&ClusterName>) -> Elsewhere {
+        let mut elsewhere = find_elsewhere(&self.context.with_cluster(cluster));
+        if self.lists_several() {
+            let open =
+                |url: &String| Some((url.clone(), self.context.repository_at(url).ok()?.store));
+            elsewhere.repositories = self.flags.backups.iter().filter_map(open).collect();
+        }
+        elsewhere
+    }
+
+    fn lists_several(&self) -> bool {
+        self.flags.backups.len() > 1
     }
 
     fn list_repositories(&self, spec: &ClusterSpec) -> Elsewhere {
         let named = select_cluster(self.flags.backup_cluster.as_ref(), spec, &[]).ok().flatten();
         let cluster = named.or_else(|| spec.cluster.parse().ok());
-        find_elsewhere(&self.context.with_cluster(cluster.as_ref()))
+        self.find_other_places(cluster.as_ref())
     }
 
     fn names_no_repository(&self, spec: &ClusterSpec) -> bool {
@@ -53,8 +130,12 @@ impl BackupSelector {
     }
 
     fn use_repository(&mut self, name: String) {
-        self.context = self.context.with_repo(Some(name));
-        self.flags.backup = None;
+        if self.lists_several() {
+            self.flags.backup = Some(name);
+        } else {
+            self.context = self.context.with_repo(Some(name));
+            self.flags.backup = None;
+        }
         self.is_repo_chosen = true;
     }
 }
