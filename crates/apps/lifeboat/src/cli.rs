@@ -189,8 +189,17 @@ const OFFLINE_COMMANDS: &[&str] = &[
 ];
 
 /// The commands whose help shows `--accept-loss`. All commands accept it.
-const COMMANDS_WITH_LOSSES: &[&str] =
-    &["snapshot save", "backup", "restore", "export", "repair", "undelete", "undo", "recover run"];
+const COMMANDS_WITH_LOSSES: &[&str] = &[
+    "init",
+    "snapshot save",
+    "backup",
+    "restore",
+    "export",
+    "repair",
+    "undelete",
+    "undo",
+    "recover run",
+];
 
 fn show_loss_flag(flag: &Arg, command: clap::Command, path: &str) -> clap::Command {
     command.mut_subcommands(|below| {

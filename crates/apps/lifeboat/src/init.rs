@@ -1,6 +1,7 @@
 //! `init`: the whole setup on an etcd host.
 
 mod import;
+mod uninstall;
 mod writer_key;
 
 use crate::{
@@ -8,6 +9,8 @@ use crate::{
     confirm::confirm,
     context::{CommandContext, Config, block_on, flags, report_waiting},
     interrupt::Interrupt,
+    loss::on_loss,
+    loss::print_accepted,
     output::{self, Format},
     report::{Exit, Failure},
 };
@@ -16,7 +19,10 @@ use codec::{Recipients, TagKeys};
 use import::ImportSummary;
 use repository::ClusterName;
 use settings::Settings;
-use setup::{Change, FirstDrill, KEY_FILE, PolicyRequest, SHEET_FILE, SetupPlan, SetupRequest};
+use setup::{
+    Change, FirstDrill, KEY_FILE, PolicyRequest, SHEET_FILE, SetupPlan, SetupRequest, SetupWarning,
+    SheetState,
+};
 use status::{StatusOptions, StatusSource, format_recovery_time, read_status};
 use std::{
     fs::File,
@@ -32,10 +38,10 @@ use std::{
 ///
 /// Finds etcd, writes /etc/lifeboat/lifeboat.yaml and a key, and starts the
 /// service. Succeeds once the service has taken and verified a backup, then
-/// writes a recovery sheet and tests a restore. Running it again changes nothing.
-/// On the cluster's other hosts, pass the same repository and key; they take the
-/// first host's schedule and retention. Exits with 6 if the setup is done, but the
-/// cluster is not protected or another warning needs attention.
+/// writes a recovery sheet and tests a restore. Run it again to change the settings
+/// that its flags name. On the cluster's other hosts, pass the same repositories
+/// and key; they take the first host's schedule and retention. Exits with 6 if the
+/// setup is done, but the cluster is not protected or a warning needs attention.
 ///
 /// By default, the latest 8, 7 daily, 4 weekly and 6 monthly backups are kept,
 /// and 7 days of history. --time-zone also applies to the schedule.
@@ -48,6 +54,13 @@ use std::{
 #[command(mut_arg("keep_history", |arg| arg.help("Keep every revision of history for SPAN [default: 7d]")))]
 #[command(args(selection_flags()))]
 pub(crate) struct InitArgs {
+    /// File with a bucket's keys as NAME=VALUE; one for each bucket, in their order
+    ///
+    /// The names are those of the store's variables, such as AWS_ACCESS_KEY_ID and
+    /// AWS_SECRET_ACCESS_KEY. The keys are copied to /etc/lifeboat.
+    #[arg(long = "credentials-file", value_name = "FILE", help_heading = "Repository")]
+    credential_files: Vec<PathBuf>,
+
     /// Encrypt to this public key (age1…) and keep no private key on the host; repeatable
     ///
     /// Scheduled verification then checks the stored checksums, but cannot decrypt the backups.
@@ -79,6 +92,13 @@ pub(crate) struct InitArgs {
     #[arg(long)]
     no_service: bool,
 
+    /// Remove the service and its settings; keep the backups, the key and the sheet
+    #[arg(long, conflicts_with_all = [
+        "repo", "cluster", "identity", "credential_files", "recipients", "writer_key",
+        "print_writer_key", "schedule", "import", "no_service",
+    ])]
+    uninstall: bool,
+
     /// Show the plan and the new config file, without changing anything
     #[arg(long, short = 'n')]
     dry_run: bool,
@@ -94,7 +114,8 @@ pub(crate) struct InitArgs {
 fn selection_flags() -> [clap::Arg; 3] {
     let repo = flags::repo()
         .value_name("DIR|URL")
-        .help("Repository: a directory or a URL [env: LIFEBOAT_REPO]");
+        .action(clap::ArgAction::Append)
+        .help("Repository: a directory or a URL; repeat it for a second site [env: LIFEBOAT_REPO]");
     let cluster = flags::cluster()
         .help("Cluster name in the repository [default: detected] [env: LIFEBOAT_CLUSTER]");
     let [identity, ..] = flags::keys();
@@ -121,7 +142,13 @@ fn selection_flags() -> [clap::Arg; 3] {
 struct InitJson<'a> {
     cluster: &'a ClusterName,
     dry_run: bool,
-    changes: Vec<String>,
+    /// Whether the run has changed anything, or would.
+    changed: bool,
+    changes: Vec<&'a str>,
+    /// The lines that are removed from existing files and added to them.
+    changed_lines: Vec<&'a String>,
+    /// The verdict of `status`, if the service was set up.
+    protected: Option<bool>,
     warnings: Vec<String>,
     notes: Vec<String>,
     config: &'a str,
@@ -137,32 +164,36 @@ impl InitArgs {
         if self.print_writer_key {
             return writer_key::print(context);
         }
+        if self.uninstall {
+            return uninstall::run(context, self.dry_run, self.yes);
+        }
         let request = self.to_request(context)?;
         let mut plan = block_on(async { Ok(SetupPlan::new(&request).await?) })?;
+        plan.losses.iter().for_each(print_accepted);
         let recovery = crate::recover::RecoveryCheck::run(&Settings::parse(&plan.config)?)?;
-        plan.warnings.extend(recovery.warnings().map(setup::SetupWarning::Unrecoverable));
+        plan.warnings.extend(recovery.warnings().map(SetupWarning::Unrecoverable));
+        let sheet = plan.compare_sheet();
+        let description = self.describe_plan(&plan, sheet);
+        let mut changed = !plan.changes.is_empty() || sheet != SheetState::Current;
         let mut imported = None;
         let mut drill = None;
+        let mut protected = None;
         if !self.dry_run {
             if !self.yes || !crate::quiet::is_quiet() {
-                stderr_line!("{}", self.describe_plan(&request, &plan));
+                stderr_line!("{description}");
             }
             let interrupt = self.confirm(&plan)?;
             // The service needs Docker's root to find a container without a published port.
             recovery.store_containers();
-            imported = self.apply(&plan, &interrupt)?;
+            imported = self.apply(&mut plan, &interrupt)?;
+            changed |= imported.as_ref().is_some_and(|summary| summary.has_stored);
             recovery.store();
-            if block_on(async { Ok(plan.require_authentication().await?) })? {
-                warning!("{KEY_FILE} now requires authentication; replace your copies of it");
-            }
-            if plan.save_sheet()? {
-                warning!("the recovery sheet has changed; replace your copies of it");
-            }
+            changed |= save_key_and_sheet(&mut plan, sheet)?;
             if plan.has_first_drill() {
                 drill = Some(run_first_drill(&plan));
             }
             if !self.no_service {
-                report_protection(&plan.cluster)?;
+                protected = Some(report_protection(&plan.cluster)?);
             }
         }
         let (warnings, notes): (Vec<_>, Vec<_>) =
@@ -171,7 +202,10 @@ impl InitArgs {
             Format::Json => output::to_json_line(&InitJson {
                 cluster: &plan.cluster,
                 dry_run: self.dry_run,
-                changes: list_steps(&plan).into_iter().map(|(step, _)| step).collect(),
+                changed,
+                changes: plan.steps.iter().map(|step| step.text.as_str()).collect(),
+                changed_lines: plan.steps.iter().flat_map(|step| &step.changed_lines).collect(),
+                protected,
                 warnings: warnings.iter().map(ToString::to_string).collect(),
                 notes: notes.iter().map(ToString::to_string).collect(),
                 config: &plan.config,
@@ -182,7 +216,7 @@ impl InitArgs {
                 },
                 import: imported.as_ref(),
             }),
-            _ if self.dry_run => self.describe_plan(&request, &plan),
+            _ if self.dry_run => description,
             _ if is_saving_sheet() => format!("{}\n", plan.sheet),
             _ => format!("The recovery sheet is in {SHEET_FILE}. Keep a copy off this host.\n"),
         })?;
@@ -209,26 +243,45 @@ impl InitArgs {
             || variables.iter().any(|name| context.variables.get(name).is_some());
 
         let writer_keys = self.writer_key.as_deref().map(TagKeys::read_file).transpose()?;
+        // A shell may have these variables for other commands, so on a host that is set up, they
+        // remove neither a repository nor a key.
+        let configured = Config::reread_default();
+        let configured = configured.usable_settings();
+        let is_known =
+            |url: &String| configured.is_some_and(|file| setup::has_repository(file, url));
+        let repositories = match context.repos.all().iter().all(is_known) {
+            true => context.repos.flags(),
+            false => context.repos.all(),
+        };
+        let needs_key =
+            configured.is_none_or(|file| file.repositories.iter().any(setup::lacks_key_file));
+        let identities =
+            if needs_key { context.keys.files.all() } else { context.keys.files.flags() };
         Ok(SetupRequest {
-            repository: context.repos.first().cloned(),
+            repositories: repositories.to_vec(),
+            credential_files: self.credential_files.clone(),
             cluster: context.named_cluster()?,
             recipients,
-            identity: context.keys.files.first().cloned().filter(|_| writer_keys.is_none()),
+            identity: identities.first().cloned().filter(|_| writer_keys.is_none()),
             writer_keys,
             endpoints: if has_endpoints { context.connection.endpoints()? } else { Vec::new() },
             connection: context.connection.connect_options()?,
             policy: PolicyRequest {
                 schedule: self.schedule.clone(),
                 retention: self.retention.clone().over(None),
+                min_backups: self.retention.min_backups,
+                time_zone: self.retention.time_zone.clone(),
             },
             import: self.import.clone(),
             with_service: !self.no_service,
+            on_loss: on_loss(),
+            on_wait: Some(|text| info_line!("{text}")),
         })
     }
 
     /// Asks if there is anything to do. Signals are watched from then on.
     fn confirm(&self, plan: &SetupPlan) -> Result<Interrupt, Failure> {
-        if !self.yes && !list_steps(plan).is_empty() {
+        if !self.yes && !plan.steps.is_empty() {
             print_warnings(plan);
             confirm()?;
         }
@@ -237,10 +290,10 @@ impl InitArgs {
 
     fn apply(
         &self,
-        plan: &SetupPlan,
+        plan: &mut SetupPlan,
         interrupt: &Interrupt,
     ) -> Result<Option<ImportSummary>, Failure> {
-        if list_steps(plan).is_empty() {
+        if plan.steps.is_empty() {
             return Ok(None);
         }
         let mut imported = None;
@@ -254,55 +307,72 @@ impl InitArgs {
         });
         let applied =
             block_on(async { Ok(plan.apply(import, &|| interrupt.is_requested()).await?) });
-        if let Err(failure) = applied {
+        let warnings = applied.inspect_err(|_| {
             let creates_key = plan.changes.iter().any(|step| matches!(step, Change::CreateKey(_)));
             if creates_key && Path::new(KEY_FILE).exists() {
                 info_line!("note: the setup was undone; {KEY_FILE} remains for the next attempt");
             } else if !matches!(plan.changes[..], [] | [Change::StartService]) {
                 info_line!("note: the setup was undone");
             }
-            return Err(failure);
-        }
+        })?;
+        plan.warnings.extend(warnings);
         if self.no_service && !plan.changes.is_empty() {
-            stderr_line!("note: there are no backups until you run `lifeboat serve`\n");
+            match plan.is_first() {
+                true => stderr_line!("note: there are no backups until you run `lifeboat serve`\n"),
+                false => stderr_line!("note: the changes apply once `lifeboat serve` restarts\n"),
+            }
         }
         Ok(imported)
     }
 
-    fn describe_plan(&self, request: &SetupRequest, plan: &SetupPlan) -> String {
+    fn describe_plan(&self, plan: &SetupPlan, sheet: SheetState) -> String {
         let mut text = format!("Found {}.\n", plan.found);
-        if list_steps(plan).is_empty() {
+        let writes_sheet = !plan.is_first() && sheet != SheetState::Current;
+        if plan.steps.is_empty() && !writes_sheet {
             return text + "The settings and the service are in place: nothing to change.\n";
         }
         text += "\nPlan:\n";
-        for (step, writes_config) in list_steps(plan) {
-            text += &format!("  - {step}\n");
-            if writes_config && self.dry_run {
-                let settings =
-                    plan.config.lines().filter(|line| !line.trim_start().starts_with('#'));
-                text.extend(settings.map(|line| format!("      {line}\n")));
-            } else if writes_config {
-                text += &format!(
-                    "      cluster {}, repository {} (--dry-run shows all settings)\n",
-                    plan.cluster,
-                    request.repository.as_deref().unwrap_or_default()
-                );
-                text += &format!("      {}\n", plan.policy);
-            }
+        for step in &plan.steps {
+            text += &format!("  - {}\n", step.text);
+            let details = match step.writes_config && plan.is_first() {
+                true => self.describe_new_config(plan),
+                false => step.changed_lines.clone(),
+            };
+            text.extend(details.iter().map(|line| format!("      {line}\n")));
+        }
+        if writes_sheet {
+            text += &format!("  - write {SHEET_FILE}\n");
         }
         text
     }
+
+    fn describe_new_config(&self, plan: &SetupPlan) -> Vec<String> {
+        if self.dry_run {
+            let settings = plan.config.lines().filter(|line| !line.trim_start().starts_with('#'));
+            return settings.map(str::to_owned).collect();
+        }
+        let urls: Vec<_> = plan.repositories.iter().map(|section| section.url.as_str()).collect();
+        let place = format!("cluster {}, repository {}", plan.cluster, urls.join(" and "));
+        vec![format!("{place} (--dry-run shows all settings)"), plan.policy.to_string()]
+    }
 }
 
-/// The steps in their order, each with whether it writes the config file.
-fn list_steps(plan: &SetupPlan) -> Vec<(String, bool)> {
-    let describe = |change: &Change| (change.to_string(), change.writes_config());
-    let mut steps: Vec<_> = plan.changes.iter().map(describe).collect();
-    if let Some(import) = &plan.import {
-        let start = plan.changes.iter().position(|change| matches!(change, Change::StartService));
-        steps.insert(start.unwrap_or(steps.len()), (import.to_string(), false));
+/// Returns whether either has changed. `earlier` is the state of the sheet before the setup.
+fn save_key_and_sheet(plan: &mut SetupPlan, earlier: SheetState) -> Result<bool, Failure> {
+    let has_marked_key = block_on(async { Ok(plan.require_authentication().await?) })?;
+    if has_marked_key {
+        warning!("{KEY_FILE} now requires authentication; replace your copies of it");
     }
-    steps
+    let has_saved = plan.save_sheet()?;
+    let message = "the recovery sheet has changed; replace your copies of it";
+    match earlier {
+        SheetState::Outdated => warning!("{message}"),
+        SheetState::Current | SheetState::Incomplete if has_saved => {
+            stderr_line!("note: {message}");
+        }
+        _ => {}
+    }
+    Ok(has_marked_key || has_saved)
 }
 
 fn run_first_drill(plan: &SetupPlan) -> FirstDrill {
@@ -325,7 +395,7 @@ fn run_first_drill(plan: &SetupPlan) -> FirstDrill {
 }
 
 /// A working service is not enough: the repository may have problems from before the setup.
-fn report_protection(cluster: &ClusterName) -> Result<(), Failure> {
+fn report_protection(cluster: &ClusterName) -> Result<bool, Failure> {
     let config = Config::reread_default();
     let settings = config.default_settings()?;
     let sources = (settings.repositories.iter())
@@ -340,7 +410,7 @@ fn report_protection(cluster: &ClusterName) -> Result<(), Failure> {
              for the cause and the remedy\n"
         );
     }
-    Ok(())
+    Ok(report.protected)
 }
 
 /// Whether stdout is a file of its own, as in `lifeboat init >sheet`.

@@ -42,8 +42,14 @@ pub(crate) async fn may_require_tags(
         if !access.encoding.recipients.keys().iter().any(|key| checkable.contains(key)) {
             return Ok(false);
         }
+        // The key file is already marked, so a repository that is down changes nothing.
+        if access.encoding.tag_keys.are_required(cluster.as_str()) == Some(true) {
+            continue;
+        }
         let listing = match access.open_repository().await {
             Err(RepositoryError::NotARepository { .. }) => continue,
+            // The service has reported a repository that is down, and works with another.
+            Err(_) if repositories.len() > 1 => return Ok(false),
             opened => opened?.backups_by_index(cluster).await?,
         };
         if !listing.requires_tags && !listing.backups.is_empty() {

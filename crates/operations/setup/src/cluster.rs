@@ -49,9 +49,12 @@ impl LiveCluster {
     async fn query_member(connector: &Connector, endpoint: &Endpoint) -> Result<Self, LiveError> {
         let connection = connector.connect(endpoint).await?;
         let status = connection.etcd_status().await?;
-        // The status needs no login, so a missing user would otherwise show only in the service.
+        // The status needs neither a login nor a leader, so only the service would notice these.
         if let Err(error) = connection.health().await
-            && matches!(error.refusal(), Some(Refusal::UserWanted | Refusal::UnknownUser))
+            && matches!(
+                error.refusal(),
+                Some(Refusal::UserWanted | Refusal::UnknownUser | Refusal::NoLeader)
+            )
         {
             return Err(error);
         }

@@ -1,11 +1,22 @@
-//! Writes the config file of a new setup.
+//! Writes the config file of a new setup, and the values that [`edit`] puts into an existing one.
+
+mod edit;
+
+pub(crate) use edit::edit;
 
 use crate::{
-    KEY_FILE, PASSWORD_FILE, WRITER_KEY_FILE, host::LocalEtcd, key::KeyChoice, policy::BackupPolicy,
+    PASSWORD_FILE, WRITER_KEY_FILE, host::LocalEtcd, key::KeyChoice, policy::BackupPolicy,
 };
-use etcd_live::ConnectOptions;
+use etcd_live::{ConnectOptions, TlsOptions};
 use repository::{ClusterName, retention::Policy};
-use std::{collections::BTreeMap, fmt::Write, path::Path};
+use settings::{ClientTls, DrillSettings, RepositorySettings, Timetable};
+use std::{
+    fmt::{Display, Write},
+    path::{Path, PathBuf},
+};
+
+/// A key, and its value as YAML on one line. There is no value if the default applies.
+type Setting = (&'static str, Option<String>);
 
 /// The port of `http.listen`, unless it is set.
 pub(crate) const DEFAULT_PORT: u16 = 9812;
@@ -20,8 +31,7 @@ pub(crate) struct NewConfig<'a> {
     pub(crate) etcd: &'a LocalEtcd,
     /// The etcd binary, if the service would not find it by itself.
     pub(crate) drill_etcd: Option<&'a Path>,
-    pub(crate) url: &'a str,
-    pub(crate) credential_files: BTreeMap<&'static str, String>,
+    pub(crate) repositories: &'a [RepositorySettings],
     pub(crate) key: &'a KeyChoice,
     pub(crate) policy: &'a BackupPolicy,
     pub(crate) port: u16,
@@ -50,24 +60,25 @@ impl NewConfig<'_> {
             "    endpoints:".to_owned(),
         ];
         lines.extend(self.endpoints.iter().map(|url| format!("      - {}", scalar(url))));
-        let tls = &self.connection.tls;
-        let tls = [
-            tls.ca.as_deref().map(|ca| format!("      ca: {}", path(ca))),
-            tls.identity.as_ref().map(|client| format!("      cert: {}", path(&client.cert))),
-            tls.identity.as_ref().map(|client| format!("      key: {}", path(&client.key))),
-            tls.server_name.as_deref().map(|name| format!("      server-name: {}", scalar(name))),
-            tls.skip_verify.then(|| "      insecure-skip-verify: true".to_owned()),
-        ];
-        if tls.iter().any(Option::is_some) {
+        let mut tls = ClientTls::default();
+        apply_tls(&self.connection.tls, &mut tls);
+        if tls != ClientTls::default() {
             lines.push("    tls:".to_owned());
-            lines.extend(tls.into_iter().flatten());
+            lines.extend(format_entries(tls_settings(&tls)).map(|entry| format!("      {entry}")));
         }
         if let Some(credentials) = &self.connection.credentials {
             lines.push(format!("    user: {}", scalar(&credentials.user)));
             lines.push(format!("    password-file: {PASSWORD_FILE}"));
         }
-        lines.push("    repositories: [main]".to_owned());
-        lines.push(format!("    schedule: {}", format_schedule(self.policy)));
+        let names = self.repositories.iter().map(|repository| scalar(&repository.name));
+        lines.push(format!("    repositories: {}", flow_list(names).unwrap_or_default()));
+        let schedule = Timetable {
+            cron: self.policy.cron.clone(),
+            time_zone: self.policy.time_zone.clone(),
+            catch_up: true,
+            ..Timetable::default()
+        };
+        lines.push(format!("    schedule: {}", format_schedule(&schedule)));
         lines.push("    verify: '30 3 * * *'".to_owned());
         if self.key.identities.is_empty() {
             lines.push("    # Weekly restore drill; requires the private key:".to_owned());
@@ -100,34 +111,93 @@ impl NewConfig<'_> {
     }
 
     fn repository_lines(&self) -> Vec<String> {
-        let mut lines = vec![
-            "repositories:".to_owned(),
-            "  - name: main".to_owned(),
-            format!("    url: {}", scalar(self.url)),
-        ];
-        if !self.credential_files.is_empty() {
-            lines.push("    credential-files:".to_owned());
-            let files = self.credential_files.iter();
-            lines.extend(files.map(|(name, file)| format!("      {name}: {file}")));
+        let mut lines = vec!["repositories:".to_owned()];
+        for repository in self.repositories {
+            for (index, entry) in format_entries(repository_settings(repository)).enumerate() {
+                lines.push(format!("  {} {entry}", if index == 0 { '-' } else { ' ' }));
+            }
         }
-        lines.push(format!("    recipients: [{}]", self.key.recipients.join(", ")));
-        if !self.key.identities.is_empty() {
-            lines.push(format!("    identities: [{KEY_FILE}]"));
-        }
-        if self.key.has_writer_key {
-            lines.push(format!("    writer-keys: [{WRITER_KEY_FILE}]"));
-        }
-        lines.push(format!("    retention: {}", format_retention(&self.policy.retention)));
         lines
     }
 }
 
-fn format_schedule(policy: &BackupPolicy) -> String {
-    let cron = format!("'{}'", policy.cron.replace('\'', "''"));
-    match policy.time_zone.as_str() {
-        "UTC" => cron,
-        zone => format!("{{cron: {cron}, time-zone: {}}}", scalar(zone)),
+/// The drill of a host that has the private key.
+pub(crate) fn weekly_drill() -> DrillSettings {
+    userfile::parse_yaml(&format!("{{{WEEKLY_DRILL}}}")).expect("a test parses it")
+}
+
+/// Replaces the settings that were `given`.
+pub(crate) fn apply_tls(given: &TlsOptions, tls: &mut ClientTls) {
+    if let Some(ca) = &given.ca {
+        tls.ca = Some(ca.clone());
     }
+    if let Some(identity) = &given.identity {
+        tls.cert = Some(identity.cert.clone());
+        tls.key = Some(identity.key.clone());
+    }
+    if let Some(name) = &given.server_name {
+        tls.server_name = Some(name.clone());
+    }
+    // Whoever passes a CA wants it to be used.
+    tls.insecure_skip_verify = given.skip_verify || tls.insecure_skip_verify && given.ca.is_none();
+}
+
+fn tls_settings(tls: &ClientTls) -> Vec<Setting> {
+    vec![
+        ("ca", tls.ca.as_deref().map(path)),
+        ("cert", tls.cert.as_deref().map(path)),
+        ("key", tls.key.as_deref().map(path)),
+        ("server-name", tls.server_name.as_deref().map(scalar)),
+        ("insecure-skip-verify", tls.insecure_skip_verify.then(|| "true".to_owned())),
+    ]
+}
+
+fn repository_settings(repository: &RepositorySettings) -> Vec<Setting> {
+    let paths = |files: &[PathBuf]| flow_list(files.iter().map(|file| path(file)));
+    let options = repository.options.iter().map(|(name, value)| (name, Some(scalar(value))));
+    let credentials =
+        repository.credential_files.iter().map(|(name, file)| (name, Some(path(file))));
+    let has_retention = repository.retention != Policy::default();
+    vec![
+        ("name", Some(scalar(&repository.name))),
+        ("url", Some(scalar(&repository.url))),
+        ("options", flow_map(options)),
+        ("credential-files", flow_map(credentials)),
+        ("recipients", flow_list(repository.recipients.iter().map(|key| scalar(key)))),
+        ("identities", paths(&repository.identities)),
+        ("passphrase-file", repository.passphrase_file.as_deref().map(path)),
+        ("writer-keys", paths(&repository.writer_keys)),
+        ("retention", has_retention.then(|| format_retention(&repository.retention))),
+    ]
+}
+
+fn format_schedule(schedule: &Timetable) -> String {
+    let cron = format!("'{}'", schedule.cron.replace('\'', "''"));
+    let jitter = schedule.jitter.0.as_secs();
+    let details = [
+        ("time-zone", (schedule.time_zone != "UTC").then(|| scalar(&schedule.time_zone))),
+        ("jitter", (jitter > 0).then(|| format!("{jitter}s"))),
+        ("catch-up", (!schedule.catch_up).then(|| "false".to_owned())),
+    ];
+    let details: Vec<_> = format_entries(details).collect();
+    if details.is_empty() { cron } else { format!("{{cron: {cron}, {}}}", details.join(", ")) }
+}
+
+/// Returns `key: value` for each setting that has a value.
+fn format_entries(
+    settings: impl IntoIterator<Item = (impl Display, Option<String>)>,
+) -> impl Iterator<Item = String> {
+    settings.into_iter().filter_map(|(key, value)| Some(format!("{key}: {}", value?)))
+}
+
+fn flow_map(settings: impl IntoIterator<Item = (impl Display, Option<String>)>) -> Option<String> {
+    let entries: Vec<_> = format_entries(settings).collect();
+    (!entries.is_empty()).then(|| format!("{{{}}}", entries.join(", ")))
+}
+
+fn flow_list(values: impl Iterator<Item = String>) -> Option<String> {
+    let values: Vec<_> = values.collect();
+    (!values.is_empty()).then(|| format!("[{}]", values.join(", ")))
 }
 
 /// Writes the settings that differ from their defaults.
@@ -196,6 +266,10 @@ mod tests {
         {
             let user = odd.to_owned();
             let credentials = Credentials { user, password: userfile::Secret::new("hunter2") };
+            let mut repositories =
+                crate::repositories::choose(&[odd.to_owned()], &[], &[]).unwrap();
+            repositories[0].url = odd.to_owned();
+            repositories[0].retention = policy.retention.clone();
             let yaml = NewConfig {
                 name: &name.parse().unwrap(),
                 endpoints: &["https://[::1]:2379".to_owned()],
@@ -205,8 +279,7 @@ mod tests {
                 },
                 etcd: &LocalEtcd { include: vec![odd.into()], ..LocalEtcd::default() },
                 drill_etcd: Some(Path::new(odd)),
-                url: odd,
-                credential_files: BTreeMap::new(),
+                repositories: &repositories,
                 key: &key,
                 policy: &policy,
                 port: 9813,
@@ -221,6 +294,7 @@ mod tests {
             assert!(cluster.history.is_some() && cluster.verify.is_some() && !cluster.prune);
             let drill = cluster.drill.as_ref().unwrap();
             assert!(drill.best_effort && drill.etcd == Some(odd.into()));
+            assert_eq!(drill.schedule, weekly_drill().schedule);
             assert_eq!(BackupPolicy::configured(&settings, cluster), policy);
             assert_eq!(settings.http.listen.unwrap().port(), 9813);
         }

@@ -3,6 +3,10 @@
 //! Access keys go into files, because the daemon rereads those after a rotation. Other variables
 //! go into the unit's environment file.
 
+mod plan;
+
+pub(crate) use plan::CredentialPlan;
+
 use crate::{
     Change, FileContent, SetupError, SetupWarning,
     sheet::{OPTION_VARIABLES, options_from_profile},
@@ -11,7 +15,7 @@ use settings::{ENVIRONMENT_FILE, RepositorySettings, split_store_url};
 use std::{collections::BTreeMap, fs, io::ErrorKind, os::unix::fs::MetadataExt, path::Path};
 
 /// The entries of `credential-files`.
-const FILE_NAMES: [&str; 3] = ["access-key-id", "secret-access-key", "session-token"];
+pub(crate) const FILE_NAMES: [&str; 3] = ["access-key-id", "secret-access-key", "session-token"];
 
 /// The variables that correspond to [`FILE_NAMES`], for each provider.
 const KEY_VARIABLES: [[&str; 3]; 3] = [
@@ -76,15 +80,34 @@ pub(crate) fn service_variables(changes: &[Change]) -> BTreeMap<String, String> 
 }
 
 /// How the caller accesses a store.
-pub(crate) struct StoreCredentials {
+struct StoreCredentials {
     /// Values by their name in `credential-files`.
     keys: BTreeMap<&'static str, String>,
     variables: BTreeMap<&'static str, String>,
 }
 
 impl StoreCredentials {
+    /// Reads the caller's environment. If there is a `file`, the keys are from there instead.
+    fn supplied(url: &str, file: Option<&Path>) -> Result<Self, SetupError> {
+        let Some(path) = file else { return Ok(Self::read(url, |name| std::env::var(name).ok())) };
+        let text = userfile::read_text(path)
+            .map_err(|source| SetupError::Read { path: path.to_owned(), source })?;
+        let keys = BTreeMap::from_iter(etcd_launch::parse_environment_file(&text));
+        let names: Vec<_> = key_variables(url).map(|(_, name)| name).collect();
+        let supplied = Self::read(url, |name| match names.contains(&name) {
+            true => keys.get(name).cloned(),
+            false => std::env::var(name).ok(),
+        });
+        // An empty file stands for a bucket that needs no keys.
+        if !text.trim().is_empty() && (supplied.keys.is_empty() || supplied.keys.len() < keys.len())
+        {
+            return Err(SetupError::CredentialsInvalid { path: path.to_owned(), names });
+        }
+        Ok(supplied)
+    }
+
     /// Reads the variables of the store at `url` from an environment.
-    pub(crate) fn read(url: &str, environment: impl Fn(&str) -> Option<String> + Sync) -> Self {
+    fn read(url: &str, environment: impl Fn(&str) -> Option<String> + Sync) -> Self {
         let names = stores::credential_variables(url);
         let value = |name: &str| environment(name).filter(|value| !value.is_empty());
         let mut variables: BTreeMap<_, _> =
@@ -114,57 +137,54 @@ impl StoreCredentials {
         Self { keys, variables }
     }
 
-    pub(crate) fn list_warnings(&self) -> Vec<SetupWarning> {
+    fn list_warnings(&self) -> Vec<SetupWarning> {
         let files = HOME_FILES.iter().filter_map(|(name, _)| self.variables.get(name));
         let of_users = files.filter(|file| fs::metadata(file).is_ok_and(|found| found.uid() != 0));
         let of_users = of_users.map(|file| SetupWarning::CredentialsOfUser(file.into()));
         let is_temporary = self.keys.contains_key(FILE_NAMES[2]);
         of_users.chain(is_temporary.then_some(SetupWarning::TemporaryCredentials)).collect()
     }
+}
 
-    /// The `credential-files` setting for a new config file.
-    pub(crate) fn paths(&self) -> BTreeMap<&'static str, String> {
-        self.keys.keys().map(|name| (*name, format!("/etc/lifeboat/{name}"))).collect()
-    }
+/// Returns the environment file with the `variables`. Those that it already sets are changed only
+/// if `replaces` is set. Fails if the file cannot be read, because its variables would be lost.
+fn environment_file(
+    path: &Path,
+    variables: &BTreeMap<&'static str, String>,
+    replaces: bool,
+) -> Result<FileContent, SetupError> {
+    let existing = match userfile::read_text(path) {
+        Ok(text) => text.to_string(),
+        Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
+        Err(source) => return Err(SetupError::Read { path: path.to_owned(), source }),
+    };
+    Ok(FileContent::secret(path, &set_variables(existing, variables, replaces)?))
+}
 
-    /// Returns the files of those keys whose path `is_needed`.
-    pub(crate) fn key_files(&self, is_needed: impl Fn(&Path) -> bool) -> Vec<FileContent> {
-        let paths = self.paths().into_iter().filter(|(_, path)| is_needed(Path::new(path)));
-        paths
-            .map(|(name, path)| FileContent::secret(path, &format!("{}\n", self.keys[name])))
-            .collect()
-    }
-
-    /// Fails if the existing file cannot be read, because its variables would be lost.
-    pub(crate) fn environment_file(&self, path: &Path) -> Result<Option<FileContent>, SetupError> {
-        let existing = match userfile::read_text(path) {
-            Ok(text) => text.to_string(),
-            // Without root, the plan can only be shown.
-            Err(error)
-                if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::PermissionDenied) =>
-            {
-                String::new()
-            }
-            Err(source) => return Err(SetupError::Read { path: path.to_owned(), source }),
-        };
-        let text = self.add_variables(existing);
-        Ok((!text.is_empty()).then(|| FileContent::secret(path, &text)))
-    }
-
-    /// Appends the variables that the environment file does not set yet.
-    fn add_variables(&self, mut text: String) -> String {
-        for (name, value) in &self.variables {
-            let sets_it = |line: &str| line.split('=').next().map(str::trim) == Some(name);
-            if text.lines().any(sets_it) {
+fn set_variables(
+    mut text: String,
+    variables: &BTreeMap<&'static str, String>,
+    replaces: bool,
+) -> Result<String, SetupError> {
+    let existing = BTreeMap::from_iter(etcd_launch::parse_environment_file(&text));
+    for (name, value) in variables {
+        if let Some(old) = existing.get(*name) {
+            if old == value || !replaces {
                 continue;
             }
-            if !text.is_empty() && !text.ends_with('\n') {
-                text.push('\n');
+            let mut locating = OPTION_VARIABLES.iter().filter(|(_, option, _)| *option != "region");
+            if locating.any(|(.., names)| names.contains(name)) {
+                return Err(SetupError::ServerDiffers(name));
             }
-            text += &format!("{name}=\"{}\"\n", value.replace('\\', "\\\\").replace('"', "\\\""));
+            let is_other = |line: &&str| line.split('=').next().map(str::trim) != Some(name);
+            text = text.split_inclusive('\n').filter(is_other).collect();
         }
-        text
+        if !text.is_empty() && !text.ends_with('\n') {
+            text.push('\n');
+        }
+        text += &format!("{name}=\"{}\"\n", value.replace('\\', "\\\\").replace('"', "\\\""));
     }
+    Ok(text)
 }
 
 #[cfg(test)]
@@ -186,13 +206,44 @@ mod tests {
             ("AZURE_STORAGE_KEY", "unrelated"),
         ];
         let credentials = read("s3://bucket", &variables);
-        assert_eq!(Vec::from_iter(credentials.paths().into_keys()), FILE_NAMES[..2]);
-        let text = credentials.add_variables("AWS_REGION=edited".to_owned());
+        assert_eq!(Vec::from_iter(credentials.keys.keys().copied()), FILE_NAMES[..2]);
+        let set = |text: &str, replaces| {
+            set_variables(text.to_owned(), &credentials.variables, replaces).unwrap()
+        };
+        let text = set("AWS_REGION=edited", false);
         assert_eq!(text, "AWS_REGION=edited\nAWS_PROFILE=\"a\\\"b\"\n");
-        assert_eq!(credentials.add_variables(text.clone()), text);
+        assert_eq!(set(&text, false), text);
+        assert_eq!(set(&text, true), "AWS_PROFILE=\"a\\\"b\"\nAWS_REGION=\"eu-1\"\n");
         assert_eq!(key_variables("s3://b").next(), Some(("access-key-id", "AWS_ACCESS_KEY_ID")));
         assert_eq!(key_variables("gcs://b").next(), None);
-        assert!(read("/srv/backups", &variables).key_files(|_| true).is_empty());
+        assert!(read("/srv/backups", &variables).keys.is_empty());
+    }
+
+    #[test]
+    fn variable_does_not_move_the_repository() {
+        let variables = read("s3://b", &[("AWS_ENDPOINT_URL", "http://new")]).variables;
+        let set = set_variables("AWS_ENDPOINT_URL=http://old".to_owned(), &variables, true);
+        assert!(matches!(set, Err(SetupError::ServerDiffers("AWS_ENDPOINT_URL"))));
+    }
+
+    #[test]
+    fn credentials_file_has_both_keys_and_nothing_else() {
+        let pair = "AWS_ACCESS_KEY_ID=id\nAWS_SECRET_ACCESS_KEY='hunter2'\n";
+        for (text, keys) in [
+            (pair, Some(2)),
+            (&format!("# site A\n{pair}AWS_SESSION_TOKEN=t"), Some(3)),
+            ("\n", Some(0)),
+            ("AWS_SECRET_ACCESS_KEY=hunter2", None),
+            (&format!("{pair}AWS_REGION=r"), None),
+            ("[default]\naws_secret_access_key = hunter2", None),
+            ("hunter2", None),
+        ] {
+            let file = tempfile::NamedTempFile::new().unwrap();
+            fs::write(&file, text).unwrap();
+            let supplied = StoreCredentials::supplied("s3://b", Some(file.path()));
+            assert_eq!(supplied.as_ref().ok().map(|found| found.keys.len()), keys, "{text}");
+            assert!(!supplied.is_err_and(|error| error.to_string().contains("hunter2")));
+        }
     }
 
     #[test]
@@ -213,7 +264,7 @@ mod tests {
     fn environment_file_that_is_not_utf8_is_not_replaced() {
         let file = tempfile::NamedTempFile::new().unwrap();
         fs::write(&file, b"HTTPS_PROXY=http://a\n# M\xfcller\n").unwrap();
-        let planned = read("s3://b", &[("AWS_REGION", "r")]).environment_file(file.path());
+        let planned = environment_file(file.path(), &BTreeMap::new(), false);
         assert!(matches!(planned, Err(SetupError::Read { .. })));
     }
 
@@ -223,7 +274,8 @@ mod tests {
         fs::create_dir(home.path().join(".aws")).unwrap();
         fs::write(home.path().join(".aws/credentials"), "").unwrap();
         let home = home.path().to_str().unwrap();
-        let text = read("s3://bucket", &[("HOME", home)]).add_variables(String::new());
+        let variables = read("s3://bucket", &[("HOME", home)]).variables;
+        let text = set_variables(String::new(), &variables, false).unwrap();
         assert_eq!(text, format!("AWS_SHARED_CREDENTIALS_FILE=\"{home}/.aws/credentials\"\n"));
     }
 }

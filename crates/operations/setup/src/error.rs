@@ -38,8 +38,25 @@ pub enum SetupError {
     WriterKeyMissing(ClusterName),
     #[error("the writer key is not that of cluster {0} and its recipients")]
     WriterKeyDiffers(ClusterName),
-    #[error("{} does not use a writer key", crate::CONFIG_FILE)]
-    WriterKeyNotConfigured,
+    #[error("the changes cannot be written to {CONFIG_FILE} without affecting other settings")]
+    ConfigNotEditable,
+    #[error("the same repository is listed twice")]
+    RepositoryRepeated,
+    #[error("with several repositories, the server of {0} must not come from the environment")]
+    LocationNotInUrl(String, String),
+    #[error("each bucket needs one credentials file; buckets: {buckets}, files: {files}")]
+    CredentialCount { files: usize, buckets: usize },
+    #[error("{} does not contain just this store's keys", name_of(path))]
+    CredentialsInvalid { path: PathBuf, names: Vec<&'static str> },
+    #[error("{0} has another value in {file}, so it would move the repository", file = settings::ENVIRONMENT_FILE)]
+    ServerDiffers(&'static str),
+    #[error(
+        "{} belongs to user ID {owner}, which this host's service cannot take, because it is in use",
+        name_of(directory)
+    )]
+    OwnerDiffers { directory: PathBuf, owner: u32 },
+    #[error(transparent)]
+    Loss(#[from] advice::LossRefused),
     #[error("{} has a passphrase, so the service could not read it", name_of(.0))]
     KeyHasPassphrase(PathBuf),
     #[error("the repository already has backups of another etcd cluster named {0}")]
@@ -115,7 +132,10 @@ impl Explain for SetupError {
             | Self::NothingToImport { .. }
             | Self::KeyMissing
             | Self::WriterKeyDiffers(_)
-            | Self::WriterKeyNotConfigured
+            | Self::RepositoryRepeated
+            | Self::LocationNotInUrl(..)
+            | Self::CredentialCount { .. }
+            | Self::CredentialsInvalid { .. }
             | Self::CredentialsMissing(_)
             | Self::KeyHasPassphrase(_)
             | Self::UnusablePath(_)
@@ -125,6 +145,9 @@ impl Explain for SetupError {
             Self::NoEtcd { .. } | Self::OtherDatastore { .. } => FailureKind::ClusterUnreachable,
             Self::ConfigDiffers { .. }
             | Self::KeyDiffers
+            | Self::ConfigNotEditable
+            | Self::ServerDiffers(_)
+            | Self::OwnerDiffers { .. }
             | Self::WriterKeyMissing(_)
             | Self::NameTaken(_)
             | Self::ConcurrentSetup(_)
@@ -139,6 +162,7 @@ impl Explain for SetupError {
             Self::Interrupted => FailureKind::Interrupted,
             Self::Import { source, .. } => source.kind(),
             Self::ImportTarget { source, .. } => source.kind(),
+            Self::Loss(error) => error.kind(),
             Self::Settings(error) => error.kind(),
             Self::Key(error) => error.kind(),
             Self::Etcd(error) => error.kind(),
@@ -168,7 +192,7 @@ impl Explain for SetupError {
             }
             Self::SeveralEtcds(_) => advise!("select one with `--endpoints URL`"),
             Self::ConfigDiffers { .. } => {
-                advise!("edit or remove the file, then run `lifeboat init` again")
+                advise!("edit the file, or run `lifeboat init --uninstall` to start over")
             }
             Self::SeveralClusters(_) => advise!("select this host's with `--cluster NAME`"),
             Self::SeveralNames(_) => advise!("select one with `--cluster NAME`"),
@@ -189,10 +213,33 @@ impl Explain for SetupError {
                 "add `--writer-key FILE` with the output of `lifeboat init --print-writer-key --cluster {}`, run where the private key is"
             )
             .about(cluster.as_str()),
-            Self::WriterKeyNotConfigured => advise!(
-                "add `writer-keys: [{}]` to the repository and that path to `include`, then run the command again"
+            Self::ConfigNotEditable => {
+                advise!("edit the file yourself, then run `lifeboat init` again")
+            }
+            Self::RepositoryRepeated => advise!("pass each `--repo` once"),
+            Self::LocationNotInUrl(_, url) => advise!("pass `--repo {}`").about(hosts::quote(url)),
+            Self::CredentialCount { .. } => advise!(
+                "pass `--credentials-file` once for each bucket, in the same order; use /dev/null for one that needs no keys"
+            ),
+            Self::CredentialsInvalid { names, .. } if names.is_empty() => {
+                advise!("pass /dev/null, and name the key file in the URL's `credential-file`")
+            }
+            Self::CredentialsInvalid { names, .. } => {
+                advise!("write one NAME=VALUE on each line, for {}; the last is optional")
+                    .about(names.join(", "))
+            }
+            Self::ServerDiffers(_) => {
+                advise!("unset the variable; to move the repository, put the new server in its URL")
+            }
+            Self::OwnerDiffers { directory, .. } => advise!(
+                "stop the service on all hosts that share it, run `{}`, and then `lifeboat init` on each"
             )
-            .about(crate::WRITER_KEY_FILE),
+            .about(format!(
+                "chown -R {} {}",
+                crate::service_user::SHARED_ID,
+                hosts::quote_path(directory)
+            )),
+            Self::Loss(error) => error.advice(),
             Self::KeyDiffers => {
                 advise!("move that file to a safe place, because existing backups may need it")
             }
@@ -212,7 +259,7 @@ impl Explain for SetupError {
                 "the repository now needs both keys; start over with an empty one: set up one host first, then pass its key to the others with `--identity FILE`"
             ),
             Self::CredentialsMissing(_) => advise!(
-                "export the store's keys, such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, in a root shell (`sudo -s`); or remove `credential-files`"
+                "pass `--credentials-file FILE`, or export the store's keys, such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, in a root shell (`sudo -s`); or remove `credential-files`"
             ),
             Self::DirectoryInUse(_) => advise!("use a new subdirectory for the repository"),
             Self::UnusablePath(_) => advise!("rename it"),

@@ -1,7 +1,7 @@
 //! Waits until the service itself has taken a backup, verified it and recorded history.
 
 use crate::{
-    SetupError,
+    SetupError, SetupWarning,
     service::{self, UNIT},
 };
 use etcd_live::http_get;
@@ -31,6 +31,7 @@ const STEP_TIMEOUT: Duration = Duration::from_mins(3);
 #[derive(Debug, Deserialize)]
 struct ServiceStatus {
     cluster: String,
+    repository: String,
     running: bool,
     #[serde(default)]
     requested: bool,
@@ -41,6 +42,13 @@ struct ServiceStatus {
     backups_made: u64,
     verifications_made: u64,
     history: Option<HistoryStatus>,
+}
+
+impl ServiceStatus {
+    /// Another host is writing to the repository, and the service retries.
+    fn waits_for_lease(&self) -> bool {
+        self.failing.as_deref() == Some("lease")
+    }
 }
 
 #[derive(Debug, Deserialize)]
@@ -60,10 +68,16 @@ pub(crate) struct ServiceMonitor {
     address: SocketAddr,
     token_file: Option<PathBuf>,
     cluster: ClusterSettings,
+    /// The repositories that must work. Of the others, one is enough, because a site may be down.
+    required: Vec<String>,
 }
 
 impl ServiceMonitor {
-    pub(crate) fn new(settings: &Settings, cluster: &ClusterSettings) -> Result<Self, SetupError> {
+    pub(crate) fn new(
+        settings: &Settings,
+        cluster: &ClusterSettings,
+        required: Vec<String>,
+    ) -> Result<Self, SetupError> {
         let address = settings.http.listen.filter(|_| settings.http.tls.is_none());
         Ok(Self {
             address: address
@@ -71,6 +85,7 @@ impl ServiceMonitor {
                 .ok_or(SetupError::NoStatusPort)?,
             token_file: settings.http.token_file.clone(),
             cluster: cluster.clone(),
+            required,
         })
     }
 
@@ -83,7 +98,11 @@ impl ServiceMonitor {
     }
 
     /// Waits for a service that was just started, and asks it for a backup if none is due.
-    pub(crate) async fn wait(&self, is_interrupted: &dyn Fn() -> bool) -> Result<(), SetupError> {
+    /// Returns a warning for each repository that was not waited for.
+    pub(crate) async fn wait(
+        &self,
+        is_interrupted: &dyn Fn() -> bool,
+    ) -> Result<Vec<SetupWarning>, SetupError> {
         let process = service::property("MainPID")?;
         let (started, mut is_requested) = (Instant::now(), false);
         let mut deadline = Instant::now() + STEP_TIMEOUT;
@@ -97,7 +116,8 @@ impl ServiceMonitor {
                 return Err(SetupError::ServiceStopped { log: service::read_log() });
             }
             let waiting = match response {
-                Ok(all) => {
+                Ok(mut all) => {
+                    let warnings = self.set_aside_failing(&mut all);
                     let is_idle = |status| self.needs_request(status, started.elapsed());
                     if !is_requested && all.iter().any(is_idle) {
                         service::systemctl(&["kill", "--kill-who=main", "--signal=USR1", UNIT])?;
@@ -108,7 +128,7 @@ impl ServiceMonitor {
                     }
                     match self.find_unfinished(&all)? {
                         Some(waiting) => waiting,
-                        None => return Ok(()),
+                        None => return Ok(warnings),
                     }
                 }
                 Err(error) => failure("report its status", error.to_string()),
@@ -118,6 +138,23 @@ impl ServiceMonitor {
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
+    }
+
+    /// Removes the repositories that fail and are not required, unless no other is left.
+    fn set_aside_failing(&self, all: &mut Vec<ServiceStatus>) -> Vec<SetupWarning> {
+        let is_dispensable = |status: &ServiceStatus| {
+            status.error.is_some()
+                && !status.waits_for_lease()
+                && !self.required.contains(&status.repository)
+        };
+        if all.iter().all(is_dispensable) {
+            return Vec::new();
+        }
+        let warn = |status: ServiceStatus| SetupWarning::RepositoryFails {
+            name: status.repository,
+            reason: status.error.unwrap_or_default(),
+        };
+        all.extract_if(.., |status| is_dispensable(status)).map(warn).collect()
     }
 
     /// The service takes and verifies a repository's first backup by itself. It must be asked if
@@ -153,20 +190,23 @@ impl ServiceMonitor {
             } else {
                 continue;
             };
-            // Another host is writing to the repository, and the service retries.
-            let is_transient = status.failing.as_deref() == Some("lease");
             return match &status.error {
-                Some(error) if !is_transient => Err(failure(task, error.clone())),
+                Some(error) if !status.waits_for_lease() => Err(failure(task, error.clone())),
                 error => Ok(Some(failure(task, error.clone().unwrap_or_else(timed_out)))),
             };
         }
         let Some(settings) = &self.cluster.history else { return Ok(None) };
         let oldest = Timestamp::now() - HISTORY_LAG_ALLOWED - settings.segment_age.0;
-        let history = all.iter().find_map(|status| status.history.as_ref());
-        let error = history.and_then(|history| history.error.clone());
-        let latest = history.and_then(|history| history.latest.as_ref());
-        let is_recorded = error.is_none() && latest.is_some_and(|latest| latest.time > oldest);
-        Ok((!is_recorded).then(|| failure("record history", error.unwrap_or_else(timed_out))))
+        let recording = self.cluster.history_repositories();
+        for status in all.iter().filter(|status| recording.contains(&status.repository)) {
+            let history = status.history.as_ref();
+            let error = history.and_then(|history| history.error.clone());
+            let latest = history.and_then(|history| history.latest.as_ref());
+            if error.is_some() || latest.is_none_or(|latest| latest.time <= oldest) {
+                return Ok(Some(failure("record history", error.unwrap_or_else(timed_out))));
+            }
+        }
+        Ok(None)
     }
 
     async fn fetch(&self) -> io::Result<Vec<ServiceStatus>> {

@@ -26,7 +26,7 @@ pub enum FirstDrill {
 impl SetupPlan {
     /// Whether this setup ends with a drill. An existing config file keeps its behaviour.
     pub fn has_first_drill(&self) -> bool {
-        self.place.is_some() && self.monitor.is_some()
+        self.is_first() && self.monitor.is_some()
     }
 
     /// Drills the latest point. Call it after the plan has been applied.

@@ -73,6 +73,39 @@ impl ClusterPlace {
         if named.backups().is_empty() { Ok(named) } else { Err(SetupError::NameTaken(name)) }
     }
 
+    /// Finds the cluster in each store, under one name. A store that has its backups comes first.
+    pub(crate) async fn find_in_all(
+        stores: Vec<Store>,
+        keys: &TagKeys,
+        given: Option<&ClusterName>,
+        default: &ClusterName,
+        live: &LiveCluster,
+    ) -> Result<Vec<Self>, SetupError> {
+        let find = async |store, name: Option<&ClusterName>| {
+            Self::find(store, keys.clone(), name, default.clone(), live).await
+        };
+        let mut places = Vec::new();
+        for store in stores {
+            places.push(find(store, given).await?);
+        }
+        places.sort_by_key(|place| !place.has_backups());
+        let name = places[0].name.clone();
+        for place in places.iter_mut().filter(|place| place.name != name) {
+            if place.has_backups() {
+                return Err(SetupError::SeveralNames(vec![
+                    name.to_string(),
+                    place.name.to_string(),
+                ]));
+            }
+            *place = find(place.store.clone(), Some(&name)).await?;
+        }
+        Ok(places)
+    }
+
+    pub(crate) fn has_backups(&self) -> bool {
+        !self.backups().is_empty()
+    }
+
     pub(crate) fn is_local(&self) -> bool {
         settings::local_directory(self.store.url()).is_some()
     }
@@ -91,7 +124,7 @@ impl ClusterPlace {
         manifests.max_by_key(|manifest| (manifest.data_time(), manifest.finished))
     }
 
-    fn is_of(&self, live: &LiveCluster) -> bool {
+    pub(crate) fn is_of(&self, live: &LiveCluster) -> bool {
         self.latest().is_some_and(|latest| latest.etcd.cluster_id.as_ref() == Some(&live.id))
     }
 

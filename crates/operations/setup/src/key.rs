@@ -1,7 +1,12 @@
 //! Chooses the keys that backups are encrypted to.
 
-use crate::{Change, FileContent, KEY_FILE, SetupError, SetupRequest};
-use codec::Identities;
+mod update;
+
+pub use update::lacks_key_file;
+pub(crate) use update::update;
+
+use crate::{Change, FileContent, KEY_FILE, SetupError, SetupRequest, WRITER_KEY_FILE};
+use codec::{Identities, Recipients};
 use settings::RepositorySettings;
 use std::{io, path::Path};
 use userfile::Zeroizing;
@@ -20,10 +25,7 @@ pub(crate) struct KeyChoice {
 impl KeyChoice {
     /// Uses the keys of the request, else the key of an earlier attempt, else a new key.
     pub(crate) fn for_new_config(request: &SetupRequest) -> Result<Self, SetupError> {
-        let mut recipients = request.recipients.clone();
-        if let Some(keys) = &request.writer_keys {
-            keys.list_named_recipients().try_for_each(|key| recipients.add(key))?;
-        }
+        let mut recipients = list_named_recipients(request)?;
         let (own, change) = match &request.identity {
             Some(file) => install(file)?,
             None if !recipients.is_empty() => (Identities::none(), None),
@@ -37,41 +39,22 @@ impl KeyChoice {
         let has_writer_key = request.writer_keys.is_some();
         Ok(Self { recipients: recipients.keys(), identities: own, has_writer_key, change })
     }
+
+    /// Names the keys in a repository's section.
+    pub(crate) fn configure(&self, repository: &mut RepositorySettings) {
+        repository.recipients.clone_from(&self.recipients);
+        repository.identities.extend((!self.identities.is_empty()).then(|| KEY_FILE.into()));
+        repository.writer_keys.extend(self.has_writer_key.then(|| WRITER_KEY_FILE.into()));
+    }
 }
 
-/// Checks the request's keys against an existing config file. After a restore on a new machine,
-/// that file exists but the key does not, so the result may be a change that installs it.
-pub(crate) fn for_existing_config(
-    request: &SetupRequest,
-    repository: &RepositorySettings,
-) -> Result<Option<Change>, SetupError> {
-    let uses_key_file = repository.identities.iter().any(|file| file == Path::new(KEY_FILE));
-    let mut given = request.recipients.keys();
-    let mut change = None;
-    if let Some(file) = &request.identity {
-        let own;
-        (own, change) = install(file)?;
-        given.extend(own.recipients().keys());
+/// The public keys of the request, including those of its writer keys.
+fn list_named_recipients(request: &SetupRequest) -> Result<Recipients, SetupError> {
+    let mut recipients = request.recipients.clone();
+    if let Some(keys) = &request.writer_keys {
+        keys.list_named_recipients().try_for_each(|key| recipients.add(key))?;
     }
-    if let Some(key) = given.iter().find(|key| !repository.recipients.contains(key)) {
-        return Err(SetupError::ConfigDiffers { difference: format!("does not encrypt to {key}") });
-    }
-    if uses_key_file && change.is_none() {
-        if !Path::new(KEY_FILE).exists() {
-            return Err(SetupError::KeyMissing);
-        }
-        // The recovery sheet tells the user to keep this file, so it must open the backups.
-        let opens_backups =
-            |keys: Vec<String>| keys.iter().any(|key| repository.recipients.contains(key));
-        if repository.passphrase_file.is_none()
-            && !repository.recipients.is_empty()
-            && !opens_backups(read_public_keys(Path::new(KEY_FILE))?)
-        {
-            let difference = format!("has no recipient that matches {KEY_FILE}");
-            return Err(SetupError::ConfigDiffers { difference });
-        }
-    }
-    Ok(change.filter(|_| uses_key_file))
+    Ok(recipients)
 }
 
 /// Returns the keys of an identity file, and the change that copies it to [`KEY_FILE`].

@@ -3,9 +3,10 @@
 //! Each backup includes its host's config file, so a further host reads the settings from there.
 
 use crate::{
-    CONFIG_FILE, SetupError, SetupRequest, SetupWarning, import::SnapshotFiles, join::ClusterPlace,
-    key::KeyChoice,
+    CONFIG_FILE, SetupError, SetupRequest, SetupWarning, change::Effects, import::SnapshotFiles,
+    join::ClusterPlace, key::KeyChoice,
 };
+use advice::{KnownLoss, advise};
 use backup::include::read_included_text;
 use codec::Identities;
 use jiff::tz::TimeZone;
@@ -37,8 +38,12 @@ pub struct BackupPolicy {
 pub struct PolicyRequest {
     /// A cron expression.
     pub schedule: Option<String>,
-    /// The settings that were not given have their defaults. Its time zone is the schedule's too.
+    /// The rules and limits. Those that were not given have their defaults.
     pub retention: Policy,
+    /// The number of backups that are always kept.
+    pub min_backups: Option<u32>,
+    /// The time zone of the schedule and of the retention.
+    pub time_zone: Option<TimeZone>,
 }
 
 /// The policy in another host's last backup.
@@ -51,11 +56,13 @@ struct HostPolicy {
 /// Returns the policy of a new config file: the request, else another host's, else the default.
 pub(crate) async fn choose(
     request: &SetupRequest,
-    place: &ClusterPlace,
+    places: &[ClusterPlace],
     key: &KeyChoice,
     files: Option<&SnapshotFiles>,
-    warnings: &mut Vec<SetupWarning>,
+    effects: &mut Effects,
 ) -> Result<BackupPolicy, SetupError> {
+    let Effects { warnings, losses, .. } = effects;
+    let place = &places[0];
     let others = match &place.listing {
         Some(listing) => read_other_hosts(&place.store, listing, &key.identities).await,
         None => Vec::new(),
@@ -68,17 +75,14 @@ pub(crate) async fn choose(
     } else if inherited.is_none() {
         // The default retention must not delete what the user has brought.
         policy.prune = files.is_none_or(|files| files.count_expired(&policy.retention) == 0)
-            && !place.would_delete(&policy.retention).await?;
+            && list_losses(places, &policy.retention).await?.is_empty();
     }
     let is_inherited =
         inherited.is_some_and(|other| other.prune && other.retention == policy.retention);
     if !policy.prune {
         warnings.push(SetupWarning::PruningDisabled);
-    } else if request.policy.retention.has_rule()
-        && !is_inherited
-        && place.would_delete(&policy.retention).await?
-    {
-        warnings.push(SetupWarning::RetentionDeletes);
+    } else if request.policy.retention.has_rule() && !is_inherited {
+        losses.extend(list_losses(places, &policy.retention).await?);
     }
     warnings.extend(policy.find_difference(&others));
     // With a repository on each host, only the key shows that this host is not the first.
@@ -90,9 +94,36 @@ pub(crate) async fn choose(
     Ok(policy)
 }
 
+async fn list_losses(
+    places: &[ClusterPlace],
+    retention: &Policy,
+) -> Result<Vec<KnownLoss>, SetupError> {
+    let mut losses = Vec::new();
+    for place in places {
+        losses.extend(find_loss(place, retention).await?);
+    }
+    Ok(losses)
+}
+
+/// Returns a loss if the retention would delete existing backups or history.
+pub(crate) async fn find_loss(
+    place: &ClusterPlace,
+    retention: &Policy,
+) -> Result<Option<KnownLoss>, SetupError> {
+    Ok(place.would_delete(retention).await?.then(|| {
+        KnownLoss::new(
+            format!("this retention deletes existing backups or history in {}", place.store.url()),
+            advise!("keep more; `lifeboat prune --dry-run` with the same rules lists them"),
+        )
+    }))
+}
+
 impl PolicyRequest {
     fn is_empty(&self) -> bool {
-        self.schedule.is_none() && self.retention == Policy::default()
+        self.schedule.is_none()
+            && self.min_backups.is_none()
+            && self.time_zone.is_none()
+            && self.retention == Policy::default()
     }
 
     /// Returns `base` with the settings that were given. One retention rule replaces all rules.
@@ -103,19 +134,15 @@ impl PolicyRequest {
             retention: Policy {
                 keep_history: given.keep_history.or(base.retention.keep_history),
                 max_total_size: given.max_total_size.or(base.retention.max_total_size),
-                min_backups: base.retention.min_backups,
+                min_backups: self.min_backups.unwrap_or(base.retention.min_backups),
                 time_zone: base.retention.time_zone.clone(),
                 ..rules.clone()
             },
             ..base.clone()
         };
-        if given.min_backups != Policy::default().min_backups {
-            policy.retention.min_backups = given.min_backups;
-        }
-        if let Some(zone) = given.time_zone.iana_name().filter(|_| given.time_zone != TimeZone::UTC)
-        {
-            zone.clone_into(&mut policy.time_zone);
-            policy.retention.time_zone = given.time_zone.clone();
+        if let Some(zone) = &self.time_zone {
+            zone.iana_name().unwrap_or("UTC").clone_into(&mut policy.time_zone);
+            policy.retention.time_zone = zone.clone();
         }
         if let Some(schedule) = &self.schedule {
             policy.cron = normalize(schedule);
@@ -130,12 +157,16 @@ impl PolicyRequest {
 impl BackupPolicy {
     /// The policy of a cluster in its first repository.
     pub(crate) fn configured(settings: &Settings, cluster: &ClusterSettings) -> Self {
-        let first = cluster.repositories.first();
-        let retention = first.and_then(|repository| settings.retention(cluster, repository));
+        let first = cluster.repositories.first().and_then(|name| settings.repository(name));
+        first.map(|repository| Self::of(cluster, repository)).unwrap_or_default()
+    }
+
+    /// The policy of a cluster in one of its repositories.
+    pub(crate) fn of(cluster: &ClusterSettings, repository: &RepositorySettings) -> Self {
         Self {
             cron: normalize(&cluster.schedule.cron),
             time_zone: cluster.schedule.time_zone.clone(),
-            retention: retention.cloned().unwrap_or_default(),
+            retention: cluster.retention.as_ref().unwrap_or(&repository.retention).clone(),
             prune: cluster.prune,
         }
     }
@@ -235,9 +266,12 @@ mod tests {
     use super::*;
 
     fn apply(schedule: Option<&str>, retention: &str) -> Result<String, SetupError> {
+        let retention: Policy = userfile::parse_yaml(retention).unwrap();
         let request = PolicyRequest {
             schedule: schedule.map(str::to_owned),
-            retention: userfile::parse_yaml(retention).unwrap(),
+            min_backups: Some(retention.min_backups),
+            time_zone: Some(retention.time_zone.clone()),
+            retention,
         };
         Ok(request.apply_to(&BackupPolicy::default())?.to_string())
     }

@@ -18,8 +18,8 @@ pub const UNIT: &str = "lifeboat.service";
 pub(crate) const USER: &str = "lifeboat";
 
 const UNIT_TEXT: &str = include_str!("../../../../deploy/systemd/lifeboat.service");
-const UNIT_FILE: &str = "/etc/systemd/system/lifeboat.service";
-const DROP_IN_FILE: &str = "/etc/systemd/system/lifeboat.service.d/10-init.conf";
+pub(crate) const UNIT_FILE: &str = "/etc/systemd/system/lifeboat.service";
+pub(crate) const DROP_IN_FILE: &str = "/etc/systemd/system/lifeboat.service.d/10-init.conf";
 
 /// The limits in the unit of release 1.0.0, which left too little page cache for a large database.
 const OLD_MEMORY_LIMITS: &str = "MemoryHigh=900M\nMemoryMax=1G\n";

@@ -8,12 +8,12 @@
 
 pub(crate) mod location;
 
-pub(crate) use location::{OPTION_VARIABLES, configured_url, options_from_profile};
+pub(crate) use location::{OPTION_VARIABLES, complete_url, configured_url, options_from_profile};
 
 use crate::host::Manager;
 use hosts::{platform::is_recoverable, quote, quote_path};
 use location::Location;
-use settings::{ClusterSettings, Settings};
+use settings::{ClusterSettings, RepositorySettings, Settings};
 use std::collections::BTreeMap;
 
 const USAGE: &str = "\
@@ -37,31 +37,27 @@ pub(crate) fn require_authentication(sheet: &str) -> String {
     sheet.replacen(command, &format!("{variable}{command}"), 1)
 }
 
-/// `environment` has the variables of the service.
-pub(crate) fn render(
-    settings: &Settings,
-    cluster: &ClusterSettings,
-    manager: &Manager,
-    environment: &BTreeMap<String, String>,
-) -> String {
-    let repository = cluster.recovery_repository().and_then(|name| settings.repository(name));
-    let repository = repository.expect("the settings were checked");
-    let location = Location::of(repository, environment);
-    let url = &quote(&location.url);
-    let identity = if repository.recipients.is_empty() { "" } else { " --identity key.txt" };
+/// Whether a copy of the `old` sheet still recovers the cluster: all its repositories are in use,
+/// and one of its keys.
+pub(crate) fn still_works(old: &str, new: &str) -> bool {
+    let is_kept = |line: &str| new.lines().any(|own| own == line);
+    let lines_with = |start: &'static str| old.lines().filter(move |line| line.starts_with(start));
+    old.contains(" recover run --sheet ")
+        && old.lines().next().is_some_and(is_kept)
+        && lines_with("# Backups:").all(is_kept)
+        && lines_with("# Key:").any(is_kept)
+}
 
-    let mut lines = vec![
-        format!(
-            "{{ # Recovery sheet for the etcd cluster {}. Keep it off this host.",
-            cluster.name
-        ),
-        "#".to_owned(),
-    ];
-    let used = cluster.repositories.iter().filter_map(|name| settings.repository(name));
-    lines.extend(used.map(|used| format!("# Backups:  {}", Location::of(used, environment).url)));
+/// The comments about one repository. `is_first` adds the one that `status` reads.
+fn describe_repository(
+    repository: &RepositorySettings,
+    location: &Location,
+    is_first: bool,
+) -> Vec<String> {
+    let mut lines = vec![format!("# Backups:  {}", location.url)];
     // `status` compares this with the config file, without knowing the service's variables.
     let configured = configured_url(repository);
-    if configured != location.url {
+    if is_first && configured != location.url {
         lines.push(format!("# Configured as: {}", quote(&configured)));
     }
     if !stores::credential_variables(&location.url).is_empty() {
@@ -80,6 +76,38 @@ pub(crate) fn render(
     }
     for file in &location.files {
         lines.push(format!("#           Keep a copy of {file}, and put it back first."));
+    }
+    lines
+}
+
+/// `environment` has the variables of the service.
+pub(crate) fn render(
+    settings: &Settings,
+    cluster: &ClusterSettings,
+    manager: &Manager,
+    environment: &BTreeMap<String, String>,
+) -> String {
+    let repository = cluster.recovery_repository().and_then(|name| settings.repository(name));
+    let repository = repository.expect("the settings were checked");
+    let identity = if repository.recipients.is_empty() { "" } else { " --identity key.txt" };
+
+    let mut lines = vec![
+        format!(
+            "{{ # Recovery sheet for the etcd cluster {}. Keep it off this host.",
+            cluster.name
+        ),
+        "#".to_owned(),
+    ];
+    let used = cluster.repositories.iter().filter_map(|name| settings.repository(name));
+    let others = used.filter(|other| other.name != repository.name);
+    let mut sources = String::new();
+    for used in [repository].into_iter().chain(others) {
+        let location = Location::of(used, environment);
+        lines.extend(describe_repository(used, &location, sources.is_empty()));
+        sources += &format!(" --backup {}", quote(&location.url));
+    }
+    if cluster.repositories.len() > 1 {
+        lines.push("#           One is enough. Of those that it can read, the sheet uses the one with the most data.".into());
     }
     for key in &repository.recipients {
         lines.push(format!("# Key:      the private key for {key}"));
@@ -112,7 +140,7 @@ pub(crate) fn render(
 #
 # If etcd has restarted with no data, this restores the last point before that.
 command -v lifeboat >/dev/null || PATH=/usr/local/bin:/opt/bin:$PATH # sudo may omit these
-lifeboat recover run --sheet --backup {url} --cluster {}{identity}{platform} \"$@\"
+lifeboat recover run --sheet{sources} --cluster {}{identity}{platform} \"$@\"
 exit # with the command's status
 }} # End of the sheet. Keep its line breaks.
 ",
@@ -126,6 +154,34 @@ mod tests {
     use super::*;
     use hosts::platform::Platform;
     use std::process::Command;
+
+    fn render_for(urls: &[&str], recipients: &str) -> String {
+        let names = &["a", "b"][..urls.len()];
+        let section =
+            |(name, url)| format!("{{name: {name}, url: {url}, recipients: [{recipients}]}}");
+        let settings = Settings::parse(&format!(
+            "clusters: [{{name: c, endpoints: [e], repositories: [{}], schedule: '@daily'}}]\n\
+             repositories: [{}]",
+            names.join(", "),
+            Vec::from_iter(names.iter().zip(urls).map(section)).join(", ")
+        ))
+        .unwrap();
+        render(&settings, &settings.clusters[0], &Manager::Unknown, &BTreeMap::new())
+    }
+
+    #[test]
+    fn sheet_passes_every_repository() {
+        let sheet = render_for(&["/a", "/b"], "k");
+        assert!(sheet.contains(" --sheet --backup /a --backup /b --cluster c "), "{sheet}");
+    }
+
+    #[test]
+    fn old_sheet_works_until_a_repository_or_its_last_key_is_removed() {
+        let old = render_for(&["/a"], "k, l");
+        assert!(still_works(&old, &render_for(&["/a", "/b"], "l, m")));
+        assert!(!still_works(&old, &render_for(&["/ab"], "k, l")));
+        assert!(!still_works(&old, &render_for(&["/a"], "m")));
+    }
 
     #[test]
     fn sheet_runs_one_command_with_all_arguments() {

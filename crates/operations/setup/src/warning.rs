@@ -31,8 +31,19 @@ pub enum SetupWarning {
     RecipientOmitted(String),
     /// The default retention would delete existing backups or history.
     PruningDisabled,
-    /// The retention that was requested deletes existing backups or history.
-    RetentionDeletes,
+    /// This key is no longer a recipient, but still opens the earlier backups.
+    RecipientRemoved(String),
+    /// The caller's store keys differ from those that the service keeps for this repository.
+    KeysNotApplied(String),
+    /// The host has lost its keys for this repository.
+    NoCredentials(String),
+    /// The service works with another repository, but not with this one.
+    RepositoryFails {
+        /// The repository's name.
+        name: String,
+        /// The service's error.
+        reason: String,
+    },
     /// The retention deletes some of the files that are imported.
     ImportsExpire {
         /// How many it deletes.
@@ -77,6 +88,8 @@ impl SetupWarning {
             | Self::CredentialsOfUser(_)
             | Self::NotIncluded(_)
             | Self::V2Keys
+            | Self::NoCredentials(_)
+            | Self::RepositoryFails { .. }
             | Self::Unrecoverable(_) => true,
             Self::RepositoryOnEtcdDisk(_)
             | Self::RepositoryOnHost(_)
@@ -85,7 +98,8 @@ impl SetupWarning {
             | Self::KeyOnHost
             | Self::NotAuthenticated
             | Self::OtherClusterId(_)
-            | Self::RetentionDeletes
+            | Self::RecipientRemoved(_)
+            | Self::KeysNotApplied(_)
             | Self::ImportsExpire { .. }
             | Self::PolicyNotCompared
             | Self::RemoteEtcd => false,
@@ -160,9 +174,21 @@ impl fmt::Display for SetupWarning {
                 f,
                 "pruning is disabled, because the default retention would delete existing backups, history or imported snapshots; adjust `retention` in {CONFIG_FILE}, then remove `prune: false`"
             ),
-            Self::RetentionDeletes => write!(
+            Self::RecipientRemoved(key) => write!(
                 f,
-                "this retention deletes some of the existing backups or history after the next backup"
+                "{key} still opens the earlier backups; once it is removed on every host, `lifeboat rekey --all` re-encrypts them"
+            ),
+            Self::KeysNotApplied(name) => write!(
+                f,
+                "the service keeps its own keys for repository {name}; to give it those in this shell, also pass `--repo`"
+            ),
+            Self::NoCredentials(name) => write!(
+                f,
+                "this host has no keys for repository {name}; pass them with `lifeboat init --credentials-file FILE`"
+            ),
+            Self::RepositoryFails { name, reason } => write!(
+                f,
+                "repository {name} gets no backups: {reason}; the service keeps trying. For other keys, run `lifeboat init` with `--credentials-file`; if it is lost, with the remaining `--repo`"
             ),
             Self::ImportsExpire { expired, files } => write!(
                 f,

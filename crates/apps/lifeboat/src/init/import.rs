@@ -15,6 +15,9 @@ pub(super) struct ImportSummary {
     /// Includes the files that an earlier run has imported.
     imported: Vec<ImportedFile>,
     skipped: Vec<SkippedFile>,
+    /// Whether this run has stored any.
+    #[serde(skip)]
+    pub(super) has_stored: bool,
     #[serde(skip)]
     failure: Option<Failure>,
 }
@@ -52,6 +55,7 @@ impl ImportSummary {
 
     fn record(&mut self, path: &Path, outcome: ImportOutcome) {
         let file = path.display().to_string();
+        self.has_stored |= matches!(outcome, ImportOutcome::Imported(_));
         match &outcome {
             ImportOutcome::Imported(id) | ImportOutcome::AlreadyStored(id) => {
                 info_line!("{file}: {outcome}");

@@ -85,11 +85,13 @@ fn a_second_host_joins_the_cluster_and_a_second_run_changes_nothing() {
         first.try_ssh(&format!("{as_service} {change}")).code_is(1);
     }
     let set_up = first.ssh(STATE).stdout;
-    // Another administrator's keys must not replace those of the service.
-    init(first, Identity::ReadOnly, "--yes").ok().stderr_has(&["nothing to change"]);
-    for other in ["--cluster other", "--endpoints https://127.0.0.1:1"] {
-        init(first, Identity::Admin, &format!("--yes {other}")).code_is(5);
-    }
+    init(first, Identity::Admin, "--yes").ok().stderr_has(&["nothing to change"]);
+    // Another administrator's keys replace those of the service only with --repo.
+    let exported = init_command(&repo, Identity::ReadOnly);
+    let without_repo = first.ssh(&format!("{} --yes", exported.split(" --repo").next().unwrap()));
+    without_repo.stderr_has(&["nothing to change", "keeps its own keys"]);
+    init(first, Identity::Admin, "--yes --cluster other").code_is(5);
+    init(first, Identity::Admin, "--yes --endpoints https://127.0.0.1:1").code_is(4);
     assert_eq!(first.ssh(STATE).stdout, set_up);
 
     init(second, Identity::Admin, "--yes").code_is(5).stderr_has(&["another key", "--identity"]);
@@ -189,7 +191,8 @@ fn existing_backups_are_neither_pruned_nor_hidden_by_an_empty_etcd() {
     let config = host.ssh("cat /etc/lifeboat/lifeboat.yaml").stdout;
     let config = config.replace("\nrepositories:\n", &format!("\nrepositories:\n{second}"));
     host.write("/etc/lifeboat/lifeboat.yaml", config.replace("[main]", "[main, second]"));
-    host.try_ssh(&init).code_is(6).stderr_has(&changed);
+    host.try_ssh(&init).code_is(3).stderr_has(&["/srv/second would get no more backups"]);
+    host.ssh("lifeboat init --yes").stderr_has(&changed);
     // The service may take another backup at any time. The date keeps this one the latest.
     let damaged = "/srv/second/prod/snapshots/00000000000000000011-29990101T000000Z";
     host.ssh(&format!("mkdir {damaged} && echo x >{damaged}/manifest.json"));

@@ -204,7 +204,7 @@ fn sheet_needs_the_etcd_password_only_to_verify_and_to_resume_backups() {
     cluster.client().put("key", "first");
     let site = Site::protect(hosts, "--user root:sesame");
     let init = "lifeboat init --yes --user other:wrong";
-    site.run_on(&site.hosts[0], init).stderr_has(&["has another etcd user"]);
+    site.run_on(&site.hosts[0], init).code_is(1);
     assert_eq!(site.hosts[0].ssh("cat /etc/lifeboat/etcd-password").stdout, "sesame\n");
     site.replace_hosts();
     let run = site.recover("--original-is-lost").code_is(6).stderr_has(&["NOT PROTECTED"]);

@@ -62,6 +62,17 @@ impl Location {
     }
 }
 
+/// Returns the URL with its server, if only the `environment` names that.
+pub(crate) fn complete_url(
+    repository: &RepositorySettings,
+    environment: &BTreeMap<String, String>,
+) -> Option<String> {
+    let (_, given) = split_store_url(&repository.url, &repository.options);
+    let names_server = OPTION_VARIABLES.iter().any(|(_, option, _)| given.contains_key(*option));
+    let url = Location::of(repository, environment).url;
+    (!names_server && url != configured_url(repository)).then_some(url)
+}
+
 /// Returns the region and endpoint that the repository takes from an AWS profile.
 pub(crate) fn options_from_profile(
     repository: &RepositorySettings,
