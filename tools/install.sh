@@ -69,7 +69,7 @@ add_to_path() {
 
 # --- interpreters
 
-# The digests in wheels/helm.txt and wheels/moto.txt are those of one Python version.
+# The digests in wheels/{ansible,helm,moto}.txt are those of one Python version.
 require_python() {
   local required found
   required=$(<.python-version)
@@ -340,6 +340,9 @@ if wanted e2e old; then
 fi
 ! wanted variants || put LIFEBOAT_KINE below kine built kine
 if wanted e2e; then
+  put LIFEBOAT_ANSIBLE compiled_wheels ansible
+  # Ansible's modules need Python on the hosts, which the other tests must work without.
+  put LIFEBOAT_HOST_PYTHON from_suite bookworm python3.11-minimal libpython3.11-{minimal,stdlib}
   put LIFEBOAT_CHROMIUM unpacked chromium-driver chromium chromium-common fonts-dejavu-core
   put LIFEBOAT_CHROMIUM_LIBRARIES libraries_in "$LIFEBOAT_CHROMIUM"
 fi

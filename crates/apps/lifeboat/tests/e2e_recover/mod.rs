@@ -3,7 +3,9 @@
 //! Each test has hosts of its own ([`testbed::Hosts`]), a cluster on them with stand-ins of Kubernetes' units, and a
 //! backup. Needs root, and what `tools/install.sh test` brings; `./test e2e` runs all of it.
 
+mod ansible;
 mod command;
+mod converge;
 mod cures;
 mod disks;
 mod doctor;
