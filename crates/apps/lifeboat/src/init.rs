@@ -81,6 +81,14 @@ pub(crate) struct InitArgs {
     #[arg(long, value_name = "CRON")]
     schedule: Option<String>,
 
+    /// Delete no backups from this host, because an admin host does
+    #[arg(long)]
+    no_prune: bool,
+
+    /// Apply the retention from this host again
+    #[arg(long, conflicts_with = "no_prune")]
+    prune: bool,
+
     /// Import the snapshot files in and below this directory, encrypted
     ///
     /// Damaged files, other clusters' snapshots and files that are already imported are skipped.
@@ -269,6 +277,7 @@ impl InitArgs {
             policy: PolicyRequest {
                 schedule: self.schedule.clone(),
                 retention: self.retention.clone().over(None),
+                prune: (self.prune || self.no_prune).then_some(self.prune),
                 min_backups: self.retention.min_backups,
                 time_zone: self.retention.time_zone.clone(),
             },

@@ -97,8 +97,7 @@ impl NewConfig<'_> {
             lines.push("    history: true".to_owned());
         }
         if !self.policy.prune {
-            lines
-                .push("    prune: false  # remove once `retention` keeps what you need".to_owned());
+            lines.push("    prune: false  # this host does not apply `retention`".to_owned());
         }
         lines.push("    include:".to_owned());
         lines.push(format!("      - {}", crate::CONFIG_FILE));

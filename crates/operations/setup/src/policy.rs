@@ -44,6 +44,8 @@ pub struct PolicyRequest {
     pub min_backups: Option<u32>,
     /// The time zone of the schedule and of the retention.
     pub time_zone: Option<TimeZone>,
+    /// Whether this host applies the retention.
+    pub prune: Option<bool>,
 }
 
 /// The policy in another host's last backup.
@@ -70,8 +72,9 @@ pub(crate) async fn choose(
     let inherited = others.iter().find_map(|other| other.policy.as_ref());
     let base = inherited.cloned().unwrap_or_default();
     let mut policy = request.policy.apply_to(&base)?;
-    if request.policy.retention.has_rule() {
-        policy.prune = true;
+    let is_chosen = request.policy.retention.has_rule() || request.policy.prune.is_some();
+    if is_chosen {
+        policy.prune = request.policy.prune.unwrap_or(true);
     } else if inherited.is_none() {
         // The default retention must not delete what the user has brought.
         policy.prune = files.is_none_or(|files| files.count_expired(&policy.retention) == 0)
@@ -79,9 +82,9 @@ pub(crate) async fn choose(
     }
     let is_inherited =
         inherited.is_some_and(|other| other.prune && other.retention == policy.retention);
-    if !policy.prune {
+    if !is_chosen && !policy.prune {
         warnings.push(SetupWarning::PruningDisabled);
-    } else if request.policy.retention.has_rule() && !is_inherited {
+    } else if is_chosen && policy.prune && !is_inherited {
         losses.extend(list_losses(places, &policy.retention).await?);
     }
     warnings.extend(policy.find_difference(&others));
@@ -138,6 +141,7 @@ impl PolicyRequest {
                 time_zone: base.retention.time_zone.clone(),
                 ..rules.clone()
             },
+            prune: self.prune.unwrap_or(base.prune),
             ..base.clone()
         };
         if let Some(zone) = &self.time_zone {
@@ -271,6 +275,7 @@ mod tests {
             schedule: schedule.map(str::to_owned),
             min_backups: Some(retention.min_backups),
             time_zone: Some(retention.time_zone.clone()),
+            prune: None,
             retention,
         };
         Ok(request.apply_to(&BackupPolicy::default())?.to_string())

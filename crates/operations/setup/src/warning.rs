@@ -172,7 +172,7 @@ impl fmt::Display for SetupWarning {
             ),
             Self::PruningDisabled => write!(
                 f,
-                "pruning is disabled, because the default retention would delete existing backups, history or imported snapshots; adjust `retention` in {CONFIG_FILE}, then remove `prune: false`"
+                "pruning is disabled, because the default retention would delete existing backups, history or imported snapshots; to enable it, run `lifeboat init --prune` with rules that keep what you need"
             ),
             Self::RecipientRemoved(key) => write!(
                 f,

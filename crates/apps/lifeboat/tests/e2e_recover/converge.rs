@@ -81,6 +81,9 @@ fn changed_settings_are_applied_and_manual_ones_survive() {
     assert_eq!(init("--identity /etc/lifeboat/key.txt").ok().json()["changed"], false);
     host.ssh("lifeboat verify --all && ! ls /etc/lifeboat/*access-key*");
 
+    init("--no-prune --keep-last 1 --no-service").ok().stderr_has(&["prune: false"]);
+    init("--prune").code_is(3).stderr_has(&["deletes existing backups"]);
+
     assert_eq!(init("--uninstall").ok().json()["changed"], true);
     assert_eq!(host.ssh("ls /etc/lifeboat").stdout, "key.txt\nrecovery-sheet.txt\n");
     assert!(!host.is_active("lifeboat") && host.path("/srv/a/lifeboat.json").exists());

@@ -128,6 +128,7 @@ fn cluster_settings(cluster: &ClusterSettings) -> Vec<Setting> {
         ("repositories", flow_list(cluster.repositories.iter().map(|name| scalar(name)))),
         ("schedule", Some(format_schedule(&cluster.schedule))),
         ("retention", cluster.retention.as_ref().map(format_retention)),
+        ("prune", (!cluster.prune).then(|| "false".to_owned())),
         ("drill", drill),
     ]
 }

@@ -133,6 +133,7 @@ impl Sections {
             self.cluster.schedule.cron = new.cron;
         }
         self.cluster.schedule.time_zone = new.time_zone;
+        self.cluster.prune = new.prune;
         // The retention of a shared repository also applies to the other clusters.
         let is_shared = self.cluster.repositories.iter().any(|name| self.shares(file, name));
         if is_shared || self.cluster.retention.is_some() {
@@ -210,7 +211,9 @@ impl Comparison<'_> {
             let earlier = self.old.repositories.iter().find(|old| old.name == section.name);
             let earlier = earlier.map(|old| BackupPolicy::of(&self.old.cluster, old));
             let is_added = !is_among(section, &self.old.repositories);
-            if !is_added && earlier.is_some_and(|old| old.retention == policy.retention) {
+            let is_pruned_as_before =
+                earlier.is_some_and(|old| old.prune && old.retention == policy.retention);
+            if !is_added && (!policy.prune || is_pruned_as_before) {
                 continue;
             }
             let place = self.find_place(section).await?;
