@@ -26,10 +26,7 @@
     - name: Write each bucket's credentials
       ansible.builtin.copy:
         dest: "{{ lifeboat_secrets.path }}/bucket-{{ lifeboat_index }}"
-        content: |
-          {% for name, value in (item.credentials | default({})).items() %}
-          {{ name }}={{ value | quote }}
-          {% endfor %}
+        content: "{{ item.credentials | default({}) | dictsort | map('join', '=') | join('\n') }}\n"
         mode: "0600"
       loop: "{{ lifeboat_buckets }}"
       loop_control:
