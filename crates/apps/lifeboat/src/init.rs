@@ -103,7 +103,7 @@ pub(crate) struct InitArgs {
     /// Remove the service and its settings; keep the backups, the key and the sheet
     #[arg(long, conflicts_with_all = [
         "repo", "cluster", "identity", "credential_files", "recipients", "writer_key",
-        "print_writer_key", "schedule", "import", "no_service",
+        "print_writer_key", "schedule", "no_prune", "prune", "import", "no_service",
     ])]
     uninstall: bool,
 

@@ -144,6 +144,9 @@ pub(super) struct BackupSelector {
 
     /// Whether the repository was chosen among those of the cluster.
     is_repo_chosen: bool,
+
+    /// Those of several `--backup` that have failed, and are not waited for again.
+    unreadable: Vec<String>,
 }
 
 /// Adds the member lists of all backups and history.
@@ -161,7 +164,14 @@ impl BackupSelector {
         flags.backup = flags.backups.first().cloned();
         // `--cluster` names the cluster in its file. The repository may have another name for it.
         let context = context.with_cluster(None);
-        Self { flags, context, usage: None, live: None, is_repo_chosen: false }
+        Self {
+            flags,
+            context,
+            usage: None,
+            live: None,
+            is_repo_chosen: false,
+            unreadable: Vec::new(),
+        }
     }
 
     /// Takes a snapshot file that is in the place of the cluster file, as if --backup named it.

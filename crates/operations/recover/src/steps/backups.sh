@@ -110,6 +110,8 @@ withhold() {
 # History takes a moment to start. The limit is a time, because a lost site makes `status` slow.
 wait_for_protection() {
   deadline=$(($(date +%s) + 45))
+  # `init` has waited for history, so waiting does not end a problem that it has warned of.
+  if [ "$needs_init" = true ] && [ -s "$run_dir/backup-warnings" ]; then deadline=0; fi
   until verdict=$(run_lifeboat status 2>&1); do
     # Waiting does not end a loss.
     case $verdict in *revision_fell*) deadline=0 ;; esac

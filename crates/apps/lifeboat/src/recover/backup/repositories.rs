@@ -4,6 +4,7 @@ use super::{BackupLocation, BackupSelector};
 use crate::{
     context::block_on,
     report::{Exit, Failure},
+    selection::remove_credentials,
     source_args::find_elsewhere,
 };
 use data_dir::HistoryPoint;
@@ -12,6 +13,7 @@ use hosts::spec::ClusterSpec;
 use recover::{RecoveryPlan, select_cluster, select_point};
 use repository::ClusterName;
 use source::Elsewhere;
+use std::path::Path;
 use stores::Store;
 
 impl BackupSelector {
@@ -23,28 +25,25 @@ impl BackupSelector {
         let elsewhere = self.list_repositories(spec);
         let choice = block_on(async { Ok(elsewhere.choose_repository().await) })?;
         let mut skipped = choice.skipped;
-        for url in &self.flags.backups {
-            // A URL that was rejected may contain credentials.
+        for url in self.list_readable() {
             if let Err(failure) = self.context.repository_at(url) {
-                skipped.push((crate::selection::remove_credentials(url), failure.to_string()));
+                skipped.push((url.clone(), failure.to_string()));
             }
         }
-        let is_readable = |url: &&String| skipped.iter().all(|(name, _)| name != *url);
-        let first = elsewhere.repositories.iter().map(|(url, _)| url).find(is_readable);
-        // The name of a backup or a mark means the same point in each repository that has it.
-        let wants_latest_data = matches!(
-            select_point(self.repository_point(), spec),
-            Ok(RestorePoint::Latest | RestorePoint::Past(HistoryPoint::Time(_)))
-        );
-        let chosen = if wants_latest_data { choice.name } else { first.cloned() };
         for (url, reason) in &skipped {
-            stderr_line!("cannot read {url}: {reason}");
+            // A URL that was rejected may contain credentials.
+            let url = remove_credentials(url);
+            warning!("cannot read {url}, which may have later data: {reason}");
         }
-        // Without a choice, the first one is opened with the usual retries, and reports its error.
-        let url = chosen.unwrap_or_else(|| self.flags.backups[0].clone());
-        if skipped.len() < self.flags.backups.len() {
-            stderr_line!("using repository {url}");
-        }
+        // If none can be read, the first is opened with the usual retries, and reports its error.
+        let Some(latest) = choice.name else { return Ok(()) };
+        self.unreadable.extend(skipped.into_iter().map(|(url, _)| url));
+        // A backup's name or a mark may exist only in the first one.
+        let url = match select_point(self.repository_point(), spec) {
+            Ok(RestorePoint::Latest | RestorePoint::Past(HistoryPoint::Time(_))) => latest,
+            _ => self.list_readable().next().cloned().unwrap_or(latest),
+        };
+        stderr_line!("using repository {url}");
         self.use_repository(url);
         Ok(())
     }
@@ -88,7 +87,7 @@ impl BackupSelector {
 
     /// Rejects a snapshot file among several `--backup`, because it cannot be compared.
     pub(super) fn check_listed(&self) -> Result<(), Failure> {
-        let is_file = |source: &String| std::path::Path::new(source).is_file();
+        let is_file = |source: &String| Path::new(source).is_file();
         if self.lists_several() && self.flags.backups.iter().any(is_file) {
             let message = "--backup can be repeated only for repositories";
             return Err(Failure::new(Exit::Usage, message, "pass a snapshot file by itself"));
@@ -102,9 +101,13 @@ impl BackupSelector {
         if self.lists_several() {
             let open =
                 |url: &String| Some((url.clone(), self.context.repository_at(url).ok()?.store));
-            elsewhere.repositories = self.flags.backups.iter().filter_map(open).collect();
+            elsewhere.repositories = self.list_readable().filter_map(open).collect();
         }
         elsewhere
+    }
+
+    fn list_readable(&self) -> impl Iterator<Item = &String> {
+        self.flags.backups.iter().filter(|url| !self.unreadable.contains(url))
     }
 
     fn lists_several(&self) -> bool {
