@@ -22,10 +22,14 @@ impl OpenErrors {
         self.0.extend(error.map(|error| (work, error)));
         is_news
     }
+
+    pub(super) fn latest(&self) -> Option<&String> {
+        self.0.last().map(|(_, error)| error)
+    }
 }
 
 impl Serialize for OpenErrors {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        self.0.last().map(|(_, error)| error).serialize(serializer)
+        self.latest().serialize(serializer)
     }
 }

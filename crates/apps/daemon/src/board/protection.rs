@@ -57,8 +57,12 @@ impl PlaceStatus {
         match problems.first() {
             _ if verdict.protected => Protection::Protected,
             Some(first) if self.looks_with_problem >= LOOKS_BEFORE_ALARM => {
-                let messages: Vec<_> =
+                let mut messages: Vec<_> =
                     problems.iter().map(|found| found.message.as_str()).collect();
+                // A finding often has only the effect, such as an old backup.
+                let of_capture = self.history.as_ref().and_then(|history| history.error.as_ref());
+                let error = self.error.latest().or(of_capture).map(String::as_str);
+                messages.extend(error.filter(|error| !error.contains(&first.message)));
                 Protection::Lost(Cause {
                     kind: first.kind,
                     message: messages.join("; "),
