@@ -2,7 +2,7 @@
 //!
 //! * A hook has bounded time, and its failure is a line in the log and a count: it never disturbs a
 //!   backup.
-//! * Each hook gets its events in order, from a bounded queue. If that is full, new ones are dropped.
+//! * Each hook gets its events in order, from a bounded queue. A full one drops new events.
 //! * A webhook is retried. A command is retried only for an alarm, because others may do work that
 //!   must not be repeated.
 

@@ -166,7 +166,8 @@ impl ClusterRunner {
     pub async fn run(self) {
         let Some(schedule) = &self.plan.schedule else { return self.run_watched().await };
         let surveys = join_all(self.plan.repositories.iter().map(|name| self.run_surveys(name)));
-        let (backups, defragmentations) = (self.run_backups(schedule), self.run_defragmentations());
+        let backups = self.run_backups(schedule);
+        let defragmentations = self.run_defragmentations();
         let checks = join(self.run_verifications(), self.run_drills());
         join5(backups, checks, surveys, join(self.watch(), self.watch_files()), defragmentations)
             .await;

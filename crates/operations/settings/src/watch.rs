@@ -1,7 +1,7 @@
 //! The settings of an admin host: a file without `clusters` watches those in its repositories.
 //!
-//! The clusters that are found become ordinary settings without endpoints, and each prefix becomes a
-//! repository named `REPOSITORY/PREFIX`. Everything else then treats them like configured ones.
+//! The clusters that are found become ordinary settings without endpoints, and each prefix becomes
+//! a repository named `REPOSITORY/PREFIX`. Everything else then treats them like configured ones.
 
 use crate::{ClusterSettings, RepositorySettings, Settings};
 use repository::search::FoundCluster;

@@ -13,7 +13,7 @@ const ERROR_CHARS_MAX: usize = 2000;
 /// The event of `config check --notify`.
 pub(super) const TEST_EVENT: &str = "test";
 
-/// What a hook is told, as JSON and as variables.
+/// What a hook receives, as JSON and as variables.
 #[derive(Clone, Debug, Serialize)]
 pub struct HookMessage {
     /// The name of the [`HookEvent`].

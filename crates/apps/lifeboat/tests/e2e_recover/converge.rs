@@ -17,7 +17,8 @@ fn changed_settings_are_applied_and_manual_ones_survive() {
     let proxy = FaultProxy::at(hosts.gateway(), s3.endpoint(), |_| Fault::Pass);
     let bucket = s3.url_through(&proxy.url(), "etcd");
     for (name, identity) in [("admin", Identity::Admin), ("reader", Identity::ReadOnly)] {
-        let (id, secret) = (identity.access_key(), identity.secret());
+        let id = identity.access_key();
+        let secret = identity.secret();
         let keys = format!("AWS_ACCESS_KEY_ID={id}\nAWS_SECRET_ACCESS_KEY={secret}\n");
         host.write(&format!("/srv/{name}"), keys);
     }
@@ -94,7 +95,8 @@ fn changed_settings_are_applied_and_manual_ones_survive() {
 fn second_host_takes_the_user_id_of_the_share() {
     let hosts = Hosts::builder().with_share().start(2);
     let _cluster = EtcdOnHosts::builder(Etcd::V3_6).start(&hosts);
-    let (first, second) = (&hosts[0], &hosts[1]);
+    let first = &hosts[0];
+    let second = &hosts[1];
     let (identities, _) = Identities::generate();
     let key = identities.recipients().keys().remove(0);
     let init = format!("lifeboat init --yes --repo /mnt/backups/etcd --recipient {key}");
