@@ -179,7 +179,9 @@ fn older_import_changes_neither_status_nor_latest() {
     host.ssh(&format!("lifeboat backup --from-file {DIRECTORY}/events/snapshot.db"));
     assert_eq!(observe(), before);
     host.ssh("lifeboat backup && lifeboat status");
-    host.try_ssh(&format!("{init} --keep-last 3")).code_is(5).stderr_has(&["another schedule"]);
+    host.try_ssh(&format!("{init} --keep-last 3"))
+        .code_is(3)
+        .stderr_has(&["deletes existing backups"]);
 }
 
 #[test]
