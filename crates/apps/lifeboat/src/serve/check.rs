@@ -58,7 +58,11 @@ impl ConfigCheckArgs {
             return output::print_result(&output::to_json_line(&results));
         }
         if self.notify {
-            return notify::run(file, context.format);
+            let config = context.config.settings()?.expect("the command has a config file");
+            return match &config.check()[..] {
+                [] => notify::run(config, file, context.format),
+                problems => Err(report_problems(file, problems)),
+            };
         }
         if self.in_service {
             let found = block_on(async { Ok(probe_inside_service(file, scope).await?) })?;

@@ -5,7 +5,7 @@ use crate::{
     report::{Exit, Failure},
 };
 use etcd_live::one_line;
-use settings::{RequiredFiles, Settings};
+use settings::Settings;
 use setup::{HookResult, UNIT, notify_as_service};
 use std::path::Path;
 
@@ -18,9 +18,8 @@ pub(super) fn send(config: &Settings) -> Vec<HookResult> {
     results.map(describe).collect()
 }
 
-pub(super) fn run(file: &Path, format: Format) -> Result<(), Failure> {
-    let config = Settings::load_with(file, RequiredFiles::All)?;
-    let results = notify_as_service(file).unwrap_or_else(|| Ok(send(&config))).map_err(|why| {
+pub(super) fn run(config: &Settings, file: &Path, format: Format) -> Result<(), Failure> {
+    let results = notify_as_service(file).unwrap_or_else(|| Ok(send(config))).map_err(|why| {
         let message = format!("cannot send the message as {UNIT}: {why}");
         Failure::new(Exit::Failed, message, "run `lifeboat config check` to test the service")
     })?;
