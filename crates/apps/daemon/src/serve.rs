@@ -21,15 +21,18 @@ use futures::{
     FutureExt,
     future::{join, join_all},
 };
-use jobs::{limits::warn_if_file_limit_is_low, starts::earliest_turn, verify::VerifyScope};
+use jobs::{
+    limits::warn_if_file_limit_is_low, starts::earliest_turn, verify::VerifyScope,
+    watched::KnownClusters,
+};
 use repository::{
     ClusterName,
     lease::{Clock, SystemClock},
 };
 use searches::Searches;
 use settings::{
-    AccessError, ClusterSettings, FoundClusters, LogFilterError, ScheduleError, Settings,
-    SettingsError, VerifySettings, in_settings,
+    AccessError, ClusterSettings, LogFilterError, ScheduleError, Settings, SettingsError,
+    VerifySettings, in_settings,
 };
 use slots::BackupSlots;
 use status::{Expectations, Search};
@@ -236,7 +239,9 @@ struct RunningCluster {
 }
 
 impl Daemon {
-    async fn start(settings: Settings, path: &Path) -> Result<Self, ServeError> {
+    async fn start(loaded: Settings, path: &Path) -> Result<Self, ServeError> {
+        let searches = Searches::load();
+        let settings = loaded.with_found(&searches.known.list(&loaded));
         let board = Arc::new(StatusBoard::default());
         let clock: Arc<dyn Clock> = Arc::new(SystemClock::default());
         let plans = plan_clusters(&settings)?;
@@ -244,9 +249,9 @@ impl Daemon {
         let http = HttpTask::start(&settings, &board).await?;
         let console = start_console(&settings, path).await?;
         let mut daemon = Self {
-            loaded: settings.clone(),
+            loaded,
             settings,
-            searches: Searches::default(),
+            searches,
             monitor: None,
             alarms: Arc::new(DeliveredAlarms::load()),
             board,
@@ -262,8 +267,8 @@ impl Daemon {
             http,
             console,
         };
+        daemon.start_search();
         daemon.run(plans, jobs);
-        daemon.searches.restart(&daemon.loaded);
         if let Some(http) = &daemon.http {
             http.ready.store(true, Ordering::Release);
         }
@@ -348,10 +353,7 @@ impl Daemon {
                 self.board.configure(&cluster.name, name, settings);
             }
         }
-        let roots = self.loaded.repositories.iter().filter(|_| self.loaded.is_watching());
-        for root in roots.filter(|root| !self.searches.found.contains_key(&root.name)) {
-            self.board.await_search(&root.name);
-        }
+
         self.board.retain_places(|place| {
             if place.cluster == ALL_CLUSTERS {
                 return self.loaded.is_watching()
@@ -363,14 +365,26 @@ impl Daemon {
         });
     }
 
+    /// Until it has ended, a repository may have clusters that are not watched.
+    fn start_search(&mut self) {
+        for root in self.loaded.repositories.iter().filter(|_| self.loaded.is_watching()) {
+            self.board.await_search(&root.name);
+        }
+        self.searches.restart(&self.loaded);
+    }
+
     /// Starts to watch the clusters that a search has found.
     fn watch_found(&mut self, Search { found, failed }: Search, path: &Path) {
         let searched: Vec<_> = found.keys().cloned().collect();
-        let found = self.searches.merge(found);
-        if found != self.searches.found {
-            match self.prepare(&self.loaded, &found, path) {
+        let mut known = self.searches.known.clone();
+        known.add(&self.loaded, found);
+        if known != self.searches.known {
+            match self.prepare(&self.loaded, &known, path) {
                 Ok(prepared) => {
-                    self.searches.found = found;
+                    if let Err(error) = known.save() {
+                        tracing::warn!(%error, "cannot remember the clusters across restarts");
+                    }
+                    self.searches.known = known;
                     self.apply(prepared);
                     let clusters: usize =
                         self.settings.clusters.iter().map(|each| each.repositories.len()).sum();
@@ -408,8 +422,8 @@ impl Daemon {
         match self.load(path) {
             Ok((loaded, prepared)) => {
                 self.loaded = loaded;
+                self.start_search();
                 self.apply(prepared);
-                self.searches.restart(&self.loaded);
                 self.board.metrics.reloads.inc();
                 tracing::info!(clusters = self.runners.len(), "settings reloaded");
                 self.settings.list_warnings().iter().for_each(|note| tracing::warn!("{note}"));
@@ -453,7 +467,7 @@ impl Daemon {
         let mut loaded = Settings::load_for_daemon(path)?;
         let listen = std::mem::replace(&mut loaded.http.listen, self.loaded.http.listen);
         let log = std::mem::replace(&mut loaded.log, self.loaded.log.clone());
-        let prepared = self.prepare(&loaded, &self.searches.found, path)?;
+        let prepared = self.prepare(&loaded, &self.searches.known, path)?;
         if listen != loaded.http.listen {
             let [old, new] = [loaded.http.listen, listen]
                 .map(|listen| listen.map_or_else(|| "nothing".to_owned(), |at| at.to_string()));
@@ -468,10 +482,10 @@ impl Daemon {
     fn prepare(
         &self,
         loaded: &Settings,
-        found: &FoundClusters,
+        known: &KnownClusters,
         path: &Path,
     ) -> Result<Reload, ServeError> {
-        let settings = loaded.with_found(found);
+        let settings = loaded.with_found(&known.list(loaded));
         let plans = plan_clusters(&settings)?;
         let access = self.http.as_ref().map(|_| Access::read(&settings.http)).transpose()?;
         let jobs = Arc::new(LiveJobs::new(

@@ -356,6 +356,7 @@ pub(crate) fn run(invoked_as: InvokedAs) -> ExitCode {
         false => cli.command.run(&context),
     };
     crate::audit_trail::finish(&outcome);
+    let outcome = outcome.map_err(|failure| context.suggest_other_site(failure));
     let outcome = outcome.map_err(|failure| match restores_point {
         true => crate::line_prompt::restart_with_choice(failure, arguments.clone()),
         false => failure,

@@ -24,6 +24,7 @@ pub(crate) use config::Config;
 pub(crate) use default_config::is_at;
 pub(crate) use keys::Keys;
 pub(crate) use repository::{ChosenRepository, ask_for_repository, report_waiting};
+pub(crate) use sites::refuse_conflict;
 pub(crate) use variables::{Setting, Variables};
 
 use crate::{
@@ -33,7 +34,6 @@ use crate::{
 use ::repository::ClusterName;
 use connection::ConnectionArgs;
 use std::{
-    collections::BTreeMap,
     ffi::{OsStr, OsString},
     path::{Path, PathBuf},
     sync::{Arc, Mutex},
@@ -86,8 +86,8 @@ pub(crate) struct CommandContext {
     pub(crate) variables: Variables,
     /// The command line, for a command that repeats it. A backup operand has become `--at`.
     pub(crate) arguments: Vec<OsString>,
-    /// For each cluster, the repository that was chosen because none is named.
-    pub(crate) chosen_repositories: Arc<Mutex<BTreeMap<ClusterName, String>>>,
+    /// The repository that was last chosen because none is named.
+    pub(crate) chosen_site: Arc<Mutex<Option<sites::ChosenSite>>>,
 }
 
 impl CommandContext {
@@ -111,7 +111,7 @@ impl CommandContext {
             keys: Keys::resolve(line, &variables)?,
             variables,
             arguments: Vec::new(),
-            chosen_repositories: Arc::default(),
+            chosen_site: Arc::default(),
         })
     }
 

@@ -163,7 +163,9 @@ impl SourceArgs {
                 let member = self.bases.add_to(member, &context.keys, &spool)?;
                 Ok(OpenedSource::data_dir(member, at, spool))
             }
-            (None, None) => OpenedSource::repository(context, context.repository()?, at, spool),
+            (None, None) => {
+                OpenedSource::repository(context, context.repository_for(&at, None)?, at, spool)
+            }
         };
         Ok(source?.with_keyring(keyring))
     }

@@ -27,6 +27,7 @@ pub mod starts;
 mod unattended;
 pub mod verify;
 mod volume;
+pub mod watched;
 
 pub use failure::{Failure, FailureReason, join_hint};
 pub use unattended::{apart, lease_terms, plain_command};

@@ -4,13 +4,13 @@ use advice::{Explain, KnownLoss};
 use codec::{Encoding, Identities};
 use jiff::Timestamp;
 use repository::{
-    BackupId, ClusterName, Manifest, Repository,
+    BackupId, ClusterName, Repository,
     history::{HistoryRekey, RekeyedHistory, RewriteError},
     lease::Terms,
     listing::{FindError, Listing, Target},
     rekey::{RekeyError, RekeyedBackup, rekey},
 };
-use std::{collections::BTreeSet, time::Duration};
+use std::time::Duration;
 
 /// The lease terms of a copy or a rekey, which waits for a running backup.
 pub fn writer_terms() -> Terms {
@@ -64,15 +64,21 @@ pub fn add_other_lines(listing: &Listing, ids: &mut Vec<BackupId>) {
     }
 }
 
-/// Returns the keys that a rekey has given the originals, if their copies still have other ones.
-pub fn find_rotated_keys(originals: &Listing, copies: &Listing) -> Option<Vec<String>> {
-    let keys = |manifest: &Manifest| BTreeSet::from_iter(manifest.expected_db().recipients);
-    let rekeyed = originals.backups.iter().filter(|backup| backup.manifest.generation > 1);
-    let mut outdated = rekeyed.filter(|original| {
-        let copy = copies.list_all().find(|copy| copy.id() == original.id());
-        copy.is_some_and(|copy| keys(&copy.manifest) != keys(&original.manifest))
-    });
-    outdated.next().map(|original| original.manifest.expected_db().recipients)
+/// The keys of the latest backup, if no backup has any other. Earlier keys are then retired.
+pub fn find_current_keys(listing: &Listing) -> Option<Vec<String>> {
+    let keys = listing.backups.first()?.manifest.encryption.as_ref()?.recipients.clone();
+    let has_other = list_other_keys(listing, &keys).next().is_some();
+    (!has_other).then_some(keys)
+}
+
+/// The recipients of each backup that a key outside `keys` opens.
+pub fn list_other_keys<'l>(
+    listing: &'l Listing,
+    keys: &'l [String],
+) -> impl Iterator<Item = &'l [String]> {
+    let encrypted = listing.list_all().filter_map(|backup| backup.manifest.encryption.as_ref());
+    let recipients = encrypted.map(|encryption| encryption.recipients.as_slice());
+    recipients.filter(|recipients| recipients.iter().any(|key| !keys.contains(key)))
 }
 
 /// Fails if the backups have tags, and none of the new recipients could check those of the result.

@@ -1,12 +1,12 @@
 //! Looks for later data of a cluster outside the source that is restored.
 
-use crate::{Notice, Notices};
-use advice::{Explain, FailureKind, KnownLoss, advise};
+use crate::{Notice, Notices, sites::has_left};
+use advice::{KnownLoss, advise};
 use codec::Identities;
 use data_dir::HistoryPoint;
 use etcd_live::one_line;
 use etcd_schema::ClusterId;
-use futures::future::join_all;
+
 use history::{ChosenPoint, HistoryAccess, HistoryError, RestorePoint, capture::list_spooled};
 use jiff::Timestamp;
 use repository::{ClusterName, Repository, history::SegmentName, listing::FindError};
@@ -16,7 +16,7 @@ use tokio::time::timeout;
 use units::Revision;
 
 /// A restore must not wait long for a repository that is down.
-const REPOSITORY_TIMEOUT: Duration = Duration::from_secs(5);
+pub(crate) const REPOSITORY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The other places that may have data of the cluster. By default, there are none.
 #[derive(Clone, Debug, Default)]
@@ -36,15 +36,6 @@ pub struct SpooledChanges {
     pub dir: PathBuf,
     /// The last revision in it.
     pub revision: Revision,
-}
-
-/// The repository that a command uses if none is named.
-#[derive(Clone, Debug, Default)]
-pub struct RepositoryChoice {
-    /// Its name, unless none could be read.
-    pub name: Option<String>,
-    /// The repositories that could not be read, each with the reason.
-    pub skipped: Vec<(String, String)>,
 }
 
 /// Data that another place has.
@@ -80,42 +71,6 @@ impl Elsewhere {
             }
         }
         found
-    }
-
-    /// Chooses the repository with the most data among those that can be read, or the first of
-    /// equal ones. One whose latest point has an obstacle is chosen, so that the command reports
-    /// the obstacle instead of taking older data.
-    pub async fn choose_repository(&self) -> RepositoryChoice {
-        let at = RestorePoint::Latest;
-        let read = |store| timeout(REPOSITORY_TIMEOUT, choose(store, self.cluster.as_ref(), &at));
-        let results = join_all(self.repositories.iter().map(|(_, store)| read(store))).await;
-        let mut choice = RepositoryChoice::default();
-        let mut best: Option<ChosenPoint> = None;
-        let mut obstructed = None;
-        for ((name, _), result) in self.repositories.iter().zip(results) {
-            let name = name.clone();
-            match result {
-                Ok(Ok(Some(point))) => {
-                    let other = OtherData::Stored(name.clone(), Box::new(point.clone()));
-                    if best.as_ref().is_none_or(|best| other.follows(best, &at)) {
-                        choice.name = Some(name);
-                        best = Some(point);
-                    }
-                }
-                Ok(Ok(None)) => _ = choice.name.get_or_insert(name),
-                Ok(Err(error))
-                    if matches!(
-                        error.kind(),
-                        FailureKind::Store | FailureKind::StoreUnreachable
-                    ) =>
-                {
-                    choice.skipped.push((name, one_line(&error)));
-                }
-                Ok(Err(_)) => _ = obstructed.get_or_insert(name),
-                Err(_) => choice.skipped.push((name, describe_timeout())),
-            }
-        }
-        RepositoryChoice { name: obstructed.or(choice.name), ..choice }
     }
 
     /// Names the repository of the cluster that has more data than `store`, if that is one of them.
@@ -193,7 +148,9 @@ impl OtherData {
             (Self::Spooled(_, segment), None) => {
                 !chosen.precedes_loss && segment.until >= date_of(chosen)
             }
-            (Self::Stored(_, point), _) => date_of(point) >= date_of(chosen),
+            (Self::Stored(_, point), _) => {
+                date_of(point) >= date_of(chosen) && !has_left(chosen, point)
+            }
         };
         is_later && self.revision() > chosen.revision()
     }
@@ -252,12 +209,12 @@ async fn find_point(
     None
 }
 
-fn describe_timeout() -> String {
+pub(crate) fn describe_timeout() -> String {
     format!("no result within {}s", REPOSITORY_TIMEOUT.as_secs())
 }
 
 /// Returns `None` if the repository has no such point, or if the cluster is not known.
-async fn choose(
+pub(crate) async fn choose(
     store: &Store,
     cluster: Option<&ClusterName>,
     at: &RestorePoint,
@@ -272,7 +229,8 @@ async fn choose(
     };
     let (identities, spool_dir) = (Identities::none(), std::env::temp_dir());
     let access = HistoryAccess { repository, cluster, identities, spool_dir };
-    match access.choose_point(at, Timestamp::now(), &|_| {}).await {
+    let at = access.resolve_name(at).await?;
+    match access.choose_point(&at, Timestamp::now(), &|_| {}).await {
         Err(HistoryError::Find(FindError::Empty { .. } | FindError::AllNewer { .. })) => Ok(None),
         chosen => chosen.map(Some),
     }

@@ -32,6 +32,7 @@ mod pin;
 mod repository;
 mod resolved;
 mod restoring;
+mod sites;
 
 pub use self::repository::RepositoryPoint;
 pub use bump::{LowBump, RequestedBump, query_live_floor};
@@ -39,7 +40,7 @@ pub use cache::PointCache;
 pub use check::CheckedPoint;
 pub use cluster_faults::{ExpectedHash, MemberReport, PlannedCluster, find_cluster_faults};
 pub use data_lineage::{DataLineage, LineageRelation};
-pub use elsewhere::{Elsewhere, RepositoryChoice, SpooledChanges};
+pub use elsewhere::{Elsewhere, SpooledChanges};
 pub use encryption::{EncryptedValues, KeyDependency, KeyLocation};
 pub use error::SourceError;
 pub use etcd_schema::RestoreIntent;
@@ -54,6 +55,7 @@ pub use past::{Past, PastPoint, Period, find_later_backup};
 pub use pin::{Drift, PinnedPoint};
 pub use resolved::{LoadedPoint, PlainSnapshot, ResolvedPoint};
 pub use restoring::{RestoreRequest, Restored};
+pub use sites::RepositoryChoice;
 
 use ::data_dir::{HistoryPoint, StoppedMember};
 use ::repository::{ClusterName, Repository};

@@ -47,10 +47,16 @@ impl OpenAlarms {
         let cluster = &places[0].cluster;
         let open = self.0.entry(cluster.clone()).or_default();
         if places.iter().all(|place| place.protection == Protection::Protected) {
-            let mut closed: Vec<_> =
-                places.iter().filter(|place| open.remove(&place.repository).is_some()).collect();
+            // No other subject has a configured cluster's name, so this includes a repository that
+            // was renamed or removed.
+            let is_own = |repository: &String| {
+                places[0].subject == *cluster
+                    || places.iter().any(|place| place.repository == *repository)
+            };
+            let closed: Vec<_> = open.extract_if(.., |repository, _| is_own(repository)).collect();
+            let (first, _) = closed.into_iter().min_by_key(|(_, started)| *started)?;
             return Some(HookMessage {
-                repository: Some(closed.pop()?.repository.clone()),
+                repository: Some(first),
                 ..HookMessage::new(HookEvent::Protected, cluster, now)
             });
         }
@@ -150,12 +156,15 @@ mod tests {
             // A restart.
             (61, "??", None),
             (62, "+-", None),
-            (63, "++", Some("protected site1")),
+            (63, "++", Some("protected site0")),
             (64, "++", None),
             // The second site fails long after the first.
             (65, "-+", Some("unprotected site0")),
             (99, "--", Some("unprotected site1")),
-            (100, "++", Some("protected site1")),
+            (100, "++", Some("protected site0")),
+            // The failing repository is removed from the settings.
+            (101, "+-", Some("unprotected site1")),
+            (102, "+", Some("protected site1")),
         ] {
             let messages = open.update(look(states), Timestamp::from_second(minute * 60).unwrap());
             let describe = |sent: &HookMessage| {

@@ -1,6 +1,7 @@
 //! Searches the repositories of an admin host for clusters, again and again.
 
-use settings::{FoundClusters, Settings};
+use jobs::watched::KnownClusters;
+use settings::Settings;
 use status::Search;
 use std::time::Duration;
 use stores::WhileWaiting;
@@ -10,25 +11,24 @@ use tokio::{task::JoinSet, time::sleep};
 const SEARCH_EVERY: Duration = Duration::from_mins(5);
 const RETRY_EVERY: Duration = Duration::from_secs(30);
 
-#[derive(Default)]
 pub(super) struct Searches {
     /// The clusters that are watched.
-    pub(super) found: FoundClusters,
-    /// Whether the running search follows a reload.
-    is_first: bool,
+    pub(super) known: KnownClusters,
     running: JoinSet<Search>,
 }
 
 impl Searches {
+    pub(super) fn load() -> Self {
+        Self { known: KnownClusters::load(false), running: JoinSet::new() }
+    }
+
     /// Searches at once, if these are the settings of an admin host.
     pub(super) fn restart(&mut self, settings: &Settings) {
-        self.is_first = true;
         self.start(settings, Duration::ZERO);
     }
 
     /// Starts the search that follows a completed one.
     pub(super) fn repeat(&mut self, settings: &Settings, has_failed: bool) {
-        self.is_first = false;
         self.start(settings, if has_failed { RETRY_EVERY } else { SEARCH_EVERY });
     }
 
@@ -49,19 +49,5 @@ impl Searches {
             Some(search) => search.expect("a search is cancelled only with its set"),
             None => std::future::pending().await,
         }
-    }
-
-    /// Returns the clusters to watch after a search. One that has disappeared must cause an alarm,
-    /// so only a reload forgets it.
-    pub(super) fn merge(&self, found: FoundClusters) -> FoundClusters {
-        let mut merged = self.found.clone();
-        for (repository, clusters) in found {
-            let known = merged.entry(repository).or_default();
-            if self.is_first {
-                known.clear();
-            }
-            known.extend(clusters);
-        }
-        merged
     }
 }

@@ -20,10 +20,11 @@ use crate::{
 };
 use advice::Selection;
 use codec::Encoding;
+use history::RestorePoint;
 use jiff::Timestamp;
 use jobs::rewrite::{
-    add_other_lines, find_rotated_keys, list_skipped, require_new_writer_key, select_backups,
-    writer_terms,
+    add_other_lines, find_current_keys, list_other_keys, list_skipped, require_new_writer_key,
+    select_backups, writer_terms,
 };
 use repository::{
     BackupId, ClusterName, Repository,
@@ -84,7 +85,7 @@ impl CopyArgs {
     pub(crate) fn run(self, context: &CommandContext) -> Result<(), Failure> {
         self.backups.warn_of_future();
         context.keys.require_check()?;
-        let place = context.repository_except(Some(&self.to))?;
+        let place = context.repository_for(&RestorePoint::Latest, Some(&self.to))?;
         let mut to = context.find_repository(Some(&self.to))?;
         // `--identity` is the key of the source.
         to.keys = context.keys.with_only(None);
@@ -257,8 +258,8 @@ impl CopyArgs {
     }
 }
 
-/// After a rekey of the originals, their new key must open the earlier copies too, including those
-/// whose originals are pruned. Copies that have keys of their own keep them.
+/// After a key rotation, the new key must open the earlier copies too, including those whose
+/// originals are pruned. A destination that is given keys of its own keeps them.
 async fn follow_rotation(
     context: &CommandContext,
     from: &ChosenRepository,
@@ -266,33 +267,32 @@ async fn follow_rotation(
     to: &Repository,
     options: &CopyOptions,
 ) -> Result<(), Failure> {
-    if originals.backups.iter().all(|backup| backup.manifest.generation == 1) {
+    let Some(keys) = find_current_keys(originals) else { return Ok(()) };
+    if let CopyStorage::Anew { encoding: wanted, .. } = &options.storage
+        && BTreeSet::from_iter(&wanted.recipients.keys()) != BTreeSet::from_iter(&keys)
+    {
         return Ok(());
     }
-    let copies = to.backups(&originals.cluster).await?;
-    let Some(keys) = find_rotated_keys(originals, &copies) else { return Ok(()) };
+    let copies = to.backups_by_index(&originals.cluster).await?;
+    if list_other_keys(&copies, &keys).next().is_none() {
+        return Ok(());
+    }
     let mut encoding = Encoding { tag_keys: to.keys().clone(), ..Encoding::default() };
     keys.iter().try_for_each(|key| encoding.recipients.add(key))?;
-    if let CopyStorage::Anew { encoding: wanted, .. } = &options.storage
-        && BTreeSet::from_iter(wanted.recipients.keys()) != BTreeSet::from_iter(keys)
-    {
-        return Ok(());
-    }
     let identities = from.configured_identities()?;
-    let opened_by = [identities.recipients().keys(), encoding.recipients.keys()].concat();
-    let mut sealed = copies.list_all().filter_map(|copy| copy.manifest.encryption.as_ref());
-    if let Some(old) = sealed.find(|old| !old.recipients.iter().any(|key| opened_by.contains(key)))
-    {
+    let own = identities.recipients().keys();
+    let is_sealed = |recipients: &&[String]| !recipients.iter().any(|key| own.contains(key));
+    if let Some(old) = list_other_keys(&copies, &keys).find(is_sealed) {
         let cluster = &originals.cluster;
         return Err(Failure::new(
             Exit::Refused,
             format!(
-                "the new key does not open the earlier copies of {cluster} in {}",
+                "the earlier copies of {cluster} in {} are encrypted to a key that the originals no longer have",
                 to.store().url()
             ),
             format!(
                 "to re-encrypt them, repeat the command with --identity for the new key and for {}",
-                old.recipients.join(" or ")
+                old.join(" or ")
             ),
         ));
     }

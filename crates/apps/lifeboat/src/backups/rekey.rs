@@ -147,7 +147,7 @@ impl RekeyArgs {
     }
 }
 
-/// Re-encrypts a cluster's earlier copies to the keys that a rekey has given their originals.
+/// Re-encrypts a cluster's earlier copies to the keys that the originals have now.
 pub(super) async fn rekey_copies(
     format: Format,
     to: &Repository,

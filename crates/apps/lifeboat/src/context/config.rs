@@ -96,6 +96,11 @@ impl Config {
         self.selected.as_ref().map(|(file, _)| file.path.as_path())
     }
 
+    /// Whether the command's file is that of this host's service.
+    pub(super) fn is_default_file(&self) -> bool {
+        self.file() == Some(&self.default.path)
+    }
+
     pub(crate) fn has_flag(&self) -> bool {
         matches!(self.selected, Some((_, Origin::Flag)))
     }

@@ -8,6 +8,7 @@ use crate::{
     report::{Exit, Failure},
 };
 use codec::{Identities, TagKeys};
+use history::RestorePoint;
 use repository::{ClusterName, Manifest, Repository};
 use settings::{RepositoryAccess, RepositorySettings};
 use stores::{Store, StoreOptions, WhileWaiting};
@@ -38,17 +39,20 @@ impl CommandContext {
 
     /// The repository that is named, or else the cluster's one with the most data.
     pub(crate) fn repository(&self) -> Result<ChosenRepository, Failure> {
-        self.repository_except(None)
+        self.repository_for(&RestorePoint::Latest, None)
     }
 
-    /// The same, but this one is never chosen.
-    pub(crate) fn repository_except(
+    /// The same, but a named point selects one that has it, and `except` is never chosen.
+    pub(crate) fn repository_for(
         &self,
+        at: &RestorePoint,
         except: Option<&str>,
     ) -> Result<ChosenRepository, Failure> {
-        let config = self.config.settings()?;
-        let chosen = || self.choose_repository(config?, except);
-        self.find_repository(self.repos.first().cloned().or_else(chosen).as_deref())
+        let name = match (self.repos.first(), self.config.settings()?) {
+            (None, Some(config)) => self.choose_repository(config, at, except)?,
+            (named, _) => named.cloned(),
+        };
+        self.find_repository(name.as_deref())
     }
 
     /// The repository that is named, or else the only one. A command that writes chooses none.

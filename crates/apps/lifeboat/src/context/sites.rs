@@ -6,10 +6,42 @@ use super::{CommandContext, Setting, repository::report_waiting};
 use crate::{
     audit_trail,
     report::{Exit, Failure},
+    selection::remove_credentials,
     source_args::find_elsewhere,
 };
+use history::RestorePoint;
+use jobs::watched::KnownClusters;
+use repository::ClusterName;
 use settings::Settings;
+use source::RepositoryChoice;
 use std::sync::PoisonError;
+
+/// The repository that was chosen for a point of a cluster.
+#[derive(Debug)]
+pub(crate) struct ChosenSite {
+    cluster: ClusterName,
+    at: RestorePoint,
+    name: String,
+    /// The next candidate.
+    other: Option<String>,
+}
+
+/// Fails if the repositories have different data for the point. `flag` selects one of them.
+pub(crate) fn refuse_conflict(choice: &RepositoryChoice, flag: &str) -> Result<(), Failure> {
+    if choice.conflict.is_empty() {
+        return Ok(());
+    }
+    let describe =
+        |(name, data): &(String, String)| format!("\n  {}: {data}", remove_credentials(name));
+    let listed: String = choice.conflict.iter().map(describe).collect();
+    Err(Failure::new(
+        Exit::Refused,
+        format!(
+            "the repositories disagree, because one was away during a change such as a rollback:{listed}"
+        ),
+        format!("select one with {flag}; the later time is what the cluster had last"),
+    ))
+}
 
 impl CommandContext {
     /// On an admin host, returns the context with the clusters that its repositories contain.
@@ -29,7 +61,10 @@ impl CommandContext {
             config.ignore.clear();
         }
         let search = runtime::block_on(status::search(&config, report_waiting()));
-        let config = config.with_found(&search.found);
+        // A cluster that the daemon knows must be reported if it has disappeared.
+        let mut known = KnownClusters::load(self.config.is_default_file());
+        known.add(&config, search.found);
+        let config = config.with_found(&known.list(&config));
         // The name of a location selects all repositories under its prefixes.
         let is_location = |repo: &String| config.split_name(repo).1.is_none();
         let mut context = self.clone();
@@ -61,36 +96,54 @@ impl CommandContext {
         !config.is_watching() && name.is_some_and(|name| config.cluster(&name).is_some())
     }
 
-    /// Returns the candidate with the most data, and says which that is. `None` if the user must
-    /// choose.
+    /// Returns the candidate that has the point or the most data, and says which that is. `None` if
+    /// the candidates need not have the same cluster.
     pub(super) fn choose_repository(
         &self,
         config: &Settings,
+        at: &RestorePoint,
         except: Option<&str>,
-    ) -> Option<String> {
+    ) -> Result<Option<String>, Failure> {
         let mut candidates = self.list_candidates(config);
         candidates.retain(|name| Some(name.as_str()) != except);
         if candidates.len() <= 1 || !self.has_one_cluster(config) {
-            return candidates.pop().filter(|_| candidates.is_empty());
+            return Ok(candidates.pop().filter(|_| candidates.is_empty()));
         }
-        let mut chosen = self.chosen_repositories.lock().unwrap_or_else(PoisonError::into_inner);
-        let choose = || {
-            let mut elsewhere = find_elsewhere(self);
-            elsewhere.repositories.retain(|(name, _)| candidates.contains(name));
-            let mut choice = runtime::block_on_nested(async || elsewhere.choose_repository().await);
-            for name in &candidates {
-                if elsewhere.repositories.iter().all(|(opened, _)| opened != name) {
-                    choice.skipped.push((name.clone(), "its settings cannot be used".to_owned()));
-                }
+        let mut chosen = self.chosen_site.lock().unwrap_or_else(PoisonError::into_inner);
+        let cluster = self.cluster_name()?;
+        if let Some(site) = chosen.as_ref().filter(|site| site.cluster == cluster && site.at == *at)
+        {
+            return Ok(Some(site.name.clone()));
+        }
+        let mut elsewhere = find_elsewhere(self);
+        elsewhere.repositories.retain(|(name, _)| candidates.contains(name));
+        let mut choice = runtime::block_on_nested(async || elsewhere.choose_repository(at).await);
+        refuse_conflict(&choice, "--repo NAME")?;
+        for name in &candidates {
+            if elsewhere.repositories.iter().all(|(opened, _)| opened != name) {
+                choice.skipped.push((name.clone(), "its settings cannot be used".to_owned()));
             }
-            for (name, reason) in &choice.skipped {
-                stderr_line!("note: cannot read repository {name}: {reason}");
-            }
-            let name = choice.name.unwrap_or_else(|| candidates[0].clone());
-            stderr_line!("using repository {name}; select another with --repo");
-            name
-        };
-        Some(chosen.entry(self.cluster_name().ok()?).or_insert_with(choose).clone())
+        }
+        for (name, reason) in &choice.skipped {
+            stderr_line!("note: cannot read repository {name}: {reason}");
+        }
+        let name = choice.name.unwrap_or_else(|| candidates[0].clone());
+        stderr_line!("using repository {name}; select another with --repo");
+        let other = candidates.into_iter().find(|other| *other != name);
+        *chosen = Some(ChosenSite { cluster, at: at.clone(), name: name.clone(), other });
+        Ok(Some(name))
+    }
+
+    /// After damage in the chosen repository, another may have the same data intact.
+    pub(crate) fn suggest_other_site(&self, mut failure: Failure) -> Failure {
+        let chosen = self.chosen_site.lock().unwrap_or_else(PoisonError::into_inner);
+        let other = chosen.as_ref().and_then(|site| site.other.as_ref());
+        if let Some(other) = other.filter(|_| failure.exit == Exit::Damaged) {
+            let otherwise = failure.help.map(|help| format!("; otherwise, {help}"));
+            let otherwise = otherwise.unwrap_or_default();
+            failure.help = Some(format!("first repeat the command with --repo {other}{otherwise}"));
+        }
+        failure
     }
 
     /// Runs a command in each repository of the selected clusters, unless one is named.

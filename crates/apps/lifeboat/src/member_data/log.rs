@@ -197,7 +197,8 @@ impl LogArgs {
                 (snapshot, Some(manifest.finished))
             }
             Some(at) => {
-                let source = OpenedSource::repository(context, context.repository()?, at, spool)?;
+                let place = context.repository_for(&at, None)?;
+                let source = OpenedSource::repository(context, place, at, spool)?;
                 block_on(fetch_point(source.with_keyring(self.encryption.load()?)))?
             }
             None if source.is_dir() => {

@@ -161,6 +161,12 @@ fn read_member_lists(source: &mut BackupSource) -> Result<(), Failure> {
 
 impl BackupSelector {
     pub(super) fn new(context: &CommandContext, mut flags: BackupArgs) -> Self {
+        // A sheet already lists its repositories, so naming one again selects it.
+        if let Some((last, earlier)) = flags.backups.split_last()
+            && earlier.contains(last)
+        {
+            flags.backups = vec![last.clone()];
+        }
         flags.backup = flags.backups.first().cloned();
         // `--cluster` names the cluster in its file. The repository may have another name for it.
         let context = context.with_cluster(None);

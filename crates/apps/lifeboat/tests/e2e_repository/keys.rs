@@ -125,11 +125,13 @@ fn copy_after_a_rekey_gives_the_earlier_copies_the_new_key() {
     let copy = ["copy", "--all", "--to", &archive.url];
     source.run(copy).ok();
 
+    // No backup is in both repositories.
+    with_old.backup(&snapshot()).ok();
     with_old.run(["prune", "--keep-last", "1"]).ok();
     let both = ["--identity", text(&old.identity), "--identity", text(&new.identity)];
     source.run([&["rekey", "--all", "--recipient", &new.recipient][..], &both].concat()).ok();
-    source.run(copy).code_is(5).stderr_has(&["does not open the earlier copies", &old.recipient]);
+    source.run(copy).code_is(5).stderr_has(&["the earlier copies of prod", &old.recipient]);
     source.run([&copy[..], &both].concat()).ok();
-    assert_eq!(archive.clone().encrypted(&new).verify_all().len(), 2);
+    assert_eq!(archive.clone().encrypted(&new).verify_all().len(), 3);
     source.run(copy).ok();
 }

@@ -95,6 +95,15 @@ hooks: [{{webhook-file: FOLDER/hook}}]
     watcher.stop();
     let events: Vec<_> = read_events(&webhook).iter().map(|event| event["event"].clone()).collect();
     assert_eq!(events, ["test", "unprotected", "protected"]);
+
+    // A cluster that disappears while no daemon runs is not forgotten.
+    drop(writer);
+    std::fs::rename(host.path("all/site-a"), host.path("all/site-b")).unwrap();
+    let watcher = Daemon::start(&admin);
+    watcher.wait_for_metric(r#"lifeboat_protected{cluster="etcd",repository="all/site-a"} 0"#);
+    let mut status = lifeboat().command(["status", "--config", text(&config)]);
+    let status = Run::of(status.env("LIFEBOAT_STATE_DIR", admin.path("state"))).code_is(1);
+    assert!(status.stdout.contains("etcd in all/site-a"), "{status}");
 }
 
 /// The manual's policy for the hosts of one cluster, as a bucket policy for the test's user.

@@ -40,6 +40,7 @@ http: {{listen: '127.0.0.1:0'}}
     let read = run("inspect get outage").ok();
     assert!(read.stdout.contains("written"), "{read}");
     read.stderr_has(&["cannot read repository near", "using repository far"]);
+    run("history mark during").code_is(1);
     run("verify").code_is(1).stderr_has(&["failed in 1 of 2 repositories: near"]);
 
     // It is reachable again, but has less data than the other.
@@ -49,6 +50,7 @@ http: {{listen: '127.0.0.1:0'}}
     daemon.signal("CONT");
     wait_until_stored("near");
     daemon.stop();
+    run("inspect get outage --at during").ok().stderr_has(&["using repository far"]);
     run("copy --all --to archive").ok();
     run("prune --keep-last 1").code_is(2).stderr_has(&["--repo"]);
 
@@ -62,4 +64,32 @@ http: {{listen: '127.0.0.1:0'}}
         assert!(run(&format!("log --repo {repository}")).ok().stdout.contains("rekey"));
         run(&format!("inspect get both --at before --repo {repository}")).ok();
     }
+}
+
+#[test]
+fn site_that_missed_a_rollback_is_not_chosen_for_its_higher_revision() {
+    let mut cluster = Cluster::builder(Etcd::V3_7).security(Security::Plain).members(1).start();
+    let settings = Settings::new(&format!(
+        "clusters: [{{name: c, endpoints: ['{}'], repositories: [near, far], schedule: '@daily'}}]
+repositories: [{{name: near, url: FOLDER/near}}, {{name: far, url: FOLDER/far}}]",
+        cluster.client_url(0)
+    ));
+    let config = settings.file();
+    let run = |line: &str| lifeboat().run(line.split(' ').chain(["--config", text(&config)]));
+    cluster.put("key", "kept");
+    let snapshot = settings.path("snapshot.db");
+    cluster.etcdctl(["snapshot", "save", text(&snapshot)]);
+    (0..3).for_each(|_| cluster.put("key", "abandoned"));
+    run("backup").ok();
+    run("keep latest --as pin --repo near").ok();
+
+    cluster.restore_with_etcdutl(&snapshot);
+    run("confirm --repo far --yes").done();
+    run("keep latest --as pin --repo far").done();
+    for point in ["latest", "pin"] {
+        let refused = run(&format!("inspect get key --at {point}")).code_is(5);
+        refused.stderr_has(&["disagree", "near: revision 5", "far: revision 2", "--repo NAME"]);
+    }
+    let out = settings.path("out");
+    run(&format!("restore --repo far --data-dir {}", text(&out))).done();
 }

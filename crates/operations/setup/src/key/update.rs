@@ -78,7 +78,7 @@ pub(crate) fn update(
     if !removed.is_empty() && removed.len() == old.recipients.len() && !opens_backups {
         effects.losses.push(KnownLoss::new(
             format!("none of these keys opens the existing backups, which need {}", removed[0]),
-            advise!("pass that key too, until `lifeboat rekey` has re-encrypted the backups"),
+            advise!("pass that key too, until `lifeboat rekey --all` has re-encrypted the backups"),
         ));
     }
     effects.warnings.extend(removed.into_iter().cloned().map(SetupWarning::RecipientRemoved));

@@ -8,10 +8,17 @@ use crate::{
     report::Failure,
     source_args::query_live_state,
 };
-use history::{HistoryAccess, RestorePoint};
-use repository::keep::PinName;
+use advice::{Explain, FailureKind};
+use data_dir::HistoryPoint;
+use history::{HistoryAccess, HistoryError, RestorePoint};
+use repository::{history::Mark, keep::PinName};
 use serde_json::json;
 use settings::Span;
+use std::{
+    sync::OnceLock,
+    time::{Duration, Instant},
+};
+use units::Revision;
 
 /// Create a named restore point, for `restore --at mark:NAME`
 ///
@@ -42,9 +49,30 @@ pub(crate) struct MarkArgs {
 
     #[command(flatten)]
     encryption: EncryptionArgs,
+
+    /// The revision that the first repository has marked. The others mark the same one.
+    #[arg(skip)]
+    marked: OnceLock<Revision>,
 }
 
 impl MarkArgs {
+    async fn mark_when_stored(
+        &self,
+        access: &HistoryAccess,
+        revision: Revision,
+    ) -> Result<Mark, HistoryError> {
+        let point = RestorePoint::Past(HistoryPoint::Revision(revision));
+        let deadline = Instant::now() + self.wait.0;
+        loop {
+            match access.mark_point(&self.name, &point, None).await {
+                Err(error) if error.kind() != FailureKind::Refused && Instant::now() < deadline => {
+                    tokio::time::sleep(Duration::from_millis(500)).await;
+                }
+                marked => return Ok(marked?.0),
+            }
+        }
+    }
+
     pub(super) fn run(&self, context: &CommandContext) -> Result<(), Failure> {
         let name = &self.name;
         if !self.remove {
@@ -85,9 +113,13 @@ impl MarkArgs {
                 }
                 None => {
                     info_line!("waiting for the capture to store the current revision");
-                    access.mark_present(name, auth_fingerprint, self.wait.0).await?
+                    match self.marked.get() {
+                        Some(revision) => self.mark_when_stored(&access, *revision).await?,
+                        None => access.mark_present(name, auth_fingerprint, self.wait.0).await?,
+                    }
                 }
             };
+            self.marked.get_or_init(|| mark.revision);
             let json = json!({"cluster": cluster, "name": name.to_string(), "timeline": mark.timeline.number, "revision": mark.revision});
             Ok((
                 json,

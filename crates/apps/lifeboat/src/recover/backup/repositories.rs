@@ -2,12 +2,12 @@
 
 use super::{BackupLocation, BackupSelector};
 use crate::{
-    context::block_on,
+    context::{block_on, refuse_conflict},
     report::{Exit, Failure},
     selection::remove_credentials,
     source_args::find_elsewhere,
 };
-use data_dir::HistoryPoint;
+
 use history::RestorePoint;
 use hosts::spec::ClusterSpec;
 use recover::{RecoveryPlan, select_cluster, select_point};
@@ -23,7 +23,9 @@ impl BackupSelector {
             return Ok(());
         }
         let elsewhere = self.list_repositories(spec);
-        let choice = block_on(async { Ok(elsewhere.choose_repository().await) })?;
+        let at = self.find_requested_point(spec);
+        let choice = block_on(async { Ok(elsewhere.choose_repository(&at).await) })?;
+        refuse_conflict(&choice, "a further --backup URL")?;
         let mut skipped = choice.skipped;
         for url in self.list_readable() {
             if let Err(failure) = self.context.repository_at(url) {
@@ -36,13 +38,8 @@ impl BackupSelector {
             warning!("cannot read {url}, which may have later data: {reason}");
         }
         // If none can be read, the first is opened with the usual retries, and reports its error.
-        let Some(latest) = choice.name else { return Ok(()) };
+        let Some(url) = choice.name else { return Ok(()) };
         self.unreadable.extend(skipped.into_iter().map(|(url, _)| url));
-        // A backup's name or a mark may exist only in the first one.
-        let url = match select_point(self.repository_point(), spec) {
-            Ok(RestorePoint::Latest | RestorePoint::Past(HistoryPoint::Time(_))) => latest,
-            _ => self.list_readable().next().cloned().unwrap_or(latest),
-        };
         stderr_line!("using repository {url}");
         self.use_repository(url);
         Ok(())
@@ -55,7 +52,8 @@ impl BackupSelector {
             return Ok(());
         }
         if self.names_no_repository(spec) {
-            let chosen = self.context.with_cluster(elsewhere.cluster.as_ref()).repository()?;
+            let context = self.context.with_cluster(elsewhere.cluster.as_ref());
+            let chosen = context.repository_for(&self.find_requested_point(spec), None)?;
             self.use_repository(chosen.name);
             return Ok(());
         }
@@ -104,6 +102,11 @@ impl BackupSelector {
             elsewhere.repositories = self.list_readable().filter_map(open).collect();
         }
         elsewhere
+    }
+
+    /// A later step reports an invalid point.
+    fn find_requested_point(&self, spec: &ClusterSpec) -> RestorePoint {
+        select_point(self.repository_point(), spec).unwrap_or(RestorePoint::Latest)
     }
 
     fn list_readable(&self) -> impl Iterator<Item = &String> {

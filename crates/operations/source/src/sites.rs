@@ -1,0 +1,86 @@
+//! Chooses one of a cluster's repositories. Each may have missed something while it was away.
+
+use crate::{
+    Elsewhere,
+    elsewhere::{REPOSITORY_TIMEOUT, choose, describe_timeout},
+};
+use advice::{Explain, FailureKind};
+use etcd_live::one_line;
+use futures::future::join_all;
+use history::{ChosenPoint, RestorePoint};
+use jiff::Timestamp;
+use std::cmp::Reverse;
+use tokio::time::timeout;
+
+/// The repository that a command uses if none is named.
+#[derive(Clone, Debug, Default)]
+pub struct RepositoryChoice {
+    /// Its name, unless none could be read.
+    pub name: Option<String>,
+    /// The repositories that could not be read, each with the reason.
+    pub skipped: Vec<(String, String)>,
+    /// If they disagree about the point, each one's name and data. The user must then choose.
+    pub conflict: Vec<(String, String)>,
+}
+
+impl Elsewhere {
+    /// Chooses a repository that has the named point, or else the one with the most data. One whose
+    /// latest point has an obstacle is chosen, so that the command reports the obstacle instead of
+    /// taking older data.
+    pub async fn choose_repository(&self, at: &RestorePoint) -> RepositoryChoice {
+        let is_named = !matches!(at, RestorePoint::Latest | RestorePoint::Past(_));
+        let at = if is_named { at } else { &RestorePoint::Latest };
+        let read = |store| timeout(REPOSITORY_TIMEOUT, choose(store, self.cluster.as_ref(), at));
+        let results = join_all(self.repositories.iter().map(|(_, store)| read(store))).await;
+        let mut choice = RepositoryChoice::default();
+        let mut found = Vec::new();
+        let mut obstructed = None;
+        for ((name, _), result) in self.repositories.iter().zip(results) {
+            let name = name.clone();
+            match result {
+                Ok(Ok(Some(point))) => found.push((name, point)),
+                Ok(Err(error))
+                    if matches!(error.kind(), FailureKind::StoreUnreachable)
+                        || !is_named && matches!(error.kind(), FailureKind::Store) =>
+                {
+                    choice.skipped.push((name, one_line(&error)));
+                }
+                Ok(Err(_)) if !is_named => _ = obstructed.get_or_insert(name),
+                Ok(Ok(None) | Err(_)) => _ = choice.name.get_or_insert(name),
+                Err(_) => choice.skipped.push((name, describe_timeout())),
+            }
+        }
+        // Of equal ones, this takes the first.
+        let most = found.iter().min_by_key(|(_, point)| Reverse(point.revision()));
+        if let Some((_, most)) = most {
+            let differs = |(_, other): &(String, ChosenPoint)| match is_named {
+                true => other.revision() != most.revision(),
+                false => has_left(other, most),
+            };
+            if found.iter().any(differs) {
+                let describe = |(name, point): &(String, ChosenPoint)| {
+                    let until = find_end(point);
+                    (name.clone(), format!("revision {} at {until:.0}", point.revision()))
+                };
+                choice.conflict = found.iter().map(describe).collect();
+            }
+        }
+        let most = most.map(|(name, _)| name.clone());
+        RepositoryChoice { name: obstructed.or(most).or(choice.name), ..choice }
+    }
+}
+
+/// Whether the cluster had `later` after it had `higher`, although that has a higher revision. It
+/// was then rolled back, or has lost data, while the repository of `higher` was away.
+///
+/// History alone does not show this for one cluster ID, because a capture may be catching up.
+pub(crate) fn has_left(later: &ChosenPoint, higher: &ChosenPoint) -> bool {
+    let id = |point: &ChosenPoint| point.backup.manifest.etcd.cluster_id.clone();
+    let seen = if id(later) == id(higher) { later.backup.dated } else { find_end(later) };
+    later.revision() < higher.revision() && seen > find_end(higher)
+}
+
+/// The last time at which the cluster is known to have had that data.
+fn find_end(point: &ChosenPoint) -> Timestamp {
+    point.replay.as_ref().map_or(point.backup.dated, |replay| replay.until)
+}
