@@ -4,7 +4,7 @@ use crate::{AchievedRpo, Period, Record, Span, delays, rpo::Evidence, trail};
 use advice::{Advice, Explain, FailureKind, advise};
 use etcd_live::one_line;
 use futures::{StreamExt, future::LocalBoxFuture, stream};
-use jiff::{SignedDuration, Timestamp};
+use jiff::Timestamp;
 use repository::{ClusterName, Repository, RepositoryError, drills::DrillReport};
 use serde::Serialize;
 use status::StatusSource;
@@ -13,9 +13,6 @@ use stores::REQUESTS_PARALLEL;
 
 /// How many clusters are read at once. Each makes parallel requests itself.
 const CLUSTERS_PARALLEL: usize = 8;
-
-/// How long before a period a delay is looked for that lasts into it.
-const DELAY_MAX: SignedDuration = SignedDuration::from_hours(30 * 24);
 
 /// The evidence of a period.
 #[derive(Debug, Serialize)]
@@ -122,12 +119,13 @@ pub fn read_records<'a>(
 ) -> LocalBoxFuture<'a, (Vec<ListedRecord>, Vec<Problem>)> {
     Box::pin(async move {
         let (readers, mut problems) = open_clusters(sources, named, period).await;
-        let reads = stream::iter(readers)
-            .map(async |mut reader| (reader.read_records(period).await, reader));
+        let reads =
+            stream::iter(readers).map(async |mut reader| (reader.read_records().await, reader));
         let mut records = Vec::new();
         for (found, reader) in reads.buffered(CLUSTERS_PARALLEL).collect::<Vec<_>>().await {
             let locate = |record| ListedRecord { repository: reader.source.clone(), record };
-            records.extend(found.into_iter().map(locate));
+            let started = found.into_iter().filter(|record| period.contains(record.started));
+            records.extend(started.map(locate));
             problems.extend(reader.problems);
         }
         records.sort_by_key(|listed| listed.record.started);
@@ -212,8 +210,7 @@ impl ClusterReader {
     async fn read_report(mut self, is_named: bool) -> (Option<ClusterReport>, Vec<Problem>) {
         let evidence = self.read_evidence().await;
         let drills = self.read_drills().await;
-        let since = self.period.since.checked_sub(DELAY_MAX).unwrap_or(Timestamp::MIN);
-        let mut records = self.read_records(Period { since, ..self.period }).await;
+        let mut records = self.read_records().await;
         let late = records.iter().filter(|record| record.operation == delays::OPERATION);
         let delays =
             late.map(|record| Span { from: record.started, until: record.finished }).collect();
@@ -249,8 +246,8 @@ impl ClusterReader {
         results.into_iter().filter_map(|result| self.accept(result)).collect()
     }
 
-    async fn read_records(&mut self, period: Period) -> Vec<Record> {
-        let results = trail::read_period(self.repository.store(), &self.cluster, period).await;
+    async fn read_records(&mut self) -> Vec<Record> {
+        let results = trail::read_period(self.repository.store(), &self.cluster, self.period).await;
         let results = self.accept(results).unwrap_or_default();
         results.into_iter().filter_map(|result| self.accept(result)).collect()
     }

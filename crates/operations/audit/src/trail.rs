@@ -7,7 +7,7 @@
 //! No cluster can be named `_audit`. So no release takes records for a cluster or prunes them, and
 //! they outlive the cluster's directory.
 
-use crate::{Period, Record, record::FORMAT};
+use crate::{Period, Record, delays, record::FORMAT};
 use advice::{Advice, Explain, FailureKind, advise};
 use etcd_live::one_line;
 use futures::{StreamExt, future::BoxFuture, stream};
@@ -20,6 +20,9 @@ use stores::{REQUESTS_PARALLEL, Store, StoreError};
 pub const APPEND_TIMEOUT: Duration = Duration::from_secs(3);
 
 const ROOT: &str = "_audit/";
+
+/// Marks the record of a late upload, which may last into a later period.
+const DELAY_ENDING: &str = "-late.json";
 
 const TIME_FORMAT: &str = "%Y%m%dT%H%M%S%.6fZ";
 
@@ -89,7 +92,8 @@ async fn create(store: &Store, record: &Record) -> Result<(), RepositoryError> {
     // The store may be an empty mount point by now.
     Repository::open(store.clone()).await?;
     let time = record.started.strftime(TIME_FORMAT);
-    let path = format!("{ROOT}{}/{time}-{}.json", record.cluster, durable::random_id(8));
+    let ending = if record.operation == delays::OPERATION { DELAY_ENDING } else { ".json" };
+    let path = format!("{ROOT}{}/{time}-{}{ending}", record.cluster, durable::random_id(8));
     let json = serde_json::to_vec_pretty(record).expect("plain data is always JSON");
     Ok(store.create(&path, json.into()).await?)
 }
@@ -99,7 +103,8 @@ pub(crate) async fn list_clusters(store: &Store) -> Result<Vec<ClusterName>, Sto
     Ok(store.folders(ROOT).await?.iter().filter_map(|name| name.parse().ok()).collect())
 }
 
-/// Reads the records of the operations that started in the period, oldest first.
+/// Reads the records of the operations that started in the period, and of earlier late uploads,
+/// oldest first.
 pub(crate) async fn read_period(
     store: &Store,
     cluster: &ClusterName,
@@ -108,7 +113,11 @@ pub(crate) async fn read_period(
     let prefix = format!("{ROOT}{cluster}/");
     let mut objects = store.list(&prefix).await?;
     // An object with another name is read too, so that a renamed record is reported.
-    objects.retain(|object| parse_time(&object.path).is_none_or(|time| period.contains(time)));
+    objects.retain(|object| {
+        let is_delay = object.path.ends_with(DELAY_ENDING);
+        parse_time(&object.path)
+            .is_none_or(|time| period.contains(time) || is_delay && time < period.since)
+    });
     let reads = stream::iter(&objects).map(|object| read(store, cluster, &object.path));
     Ok(reads.buffered(REQUESTS_PARALLEL).collect().await)
 }

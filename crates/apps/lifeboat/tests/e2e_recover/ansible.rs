@@ -8,13 +8,14 @@ use testbed::{
     Etcd, EtcdOnHosts, Fault, FaultProxy, Hosts, Identity, Run, S3, from_environment, until,
 };
 
-const PLAYBOOK: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../deploy/ansible/playbook.yml");
+const PLAYBOOK: &str = "../../../deploy/ansible/playbook.yml";
 
 /// Runs the playbook with the most verbose output, and returns how many hosts it has changed.
 fn run_playbook(hosts: &Hosts, arguments: &[&str]) -> usize {
     let ansible = from_environment("LIFEBOAT_ANSIBLE");
     let mut playbook = hosts.admin_shell(r#"exec python3 -m ansible playbook "$@""#);
-    playbook.args(["-vvv", "--diff", "--inventory", "inventory.json", PLAYBOOK]).args(arguments);
+    playbook.args(["-vvv", "--diff", "--inventory", "inventory.json"]);
+    playbook.arg(fs::canonicalize(PLAYBOOK).unwrap()).args(arguments);
     playbook.env("PYTHONPATH", ansible).env("LC_ALL", "C.UTF-8");
     playbook.env("ANSIBLE_HOME", hosts.folder().join("ansible"));
     let run = Run::of(playbook.env("ANSIBLE_PIPELINING", "true")).ok();
