@@ -28,8 +28,47 @@ impl Elsewhere {
     /// latest point has an obstacle is chosen, so that the command reports the obstacle instead of
     /// taking older data.
     pub async fn choose_repository(&self, at: &RestorePoint) -> RepositoryChoice {
-        let is_named = !matches!(at, RestorePoint::Latest | RestorePoint::Past(_));
-        let at = if is_named { at } else { &RestorePoint::Latest };
+        if !matches!(at, RestorePoint::Past(_)) {
+            return self.compare_points(at).await;
+        }
+        let mut choice = self.compare_points(&RestorePoint::Latest).await;
+        if choice.conflict.is_empty() && at.as_target().is_some() {
+            self.prefer_nearest(&mut choice, at).await;
+        }
+        choice
+    }
+
+    /// The repository with the latest data may have been away at the requested time or revision.
+    async fn prefer_nearest(&self, choice: &mut RepositoryChoice, at: &RestorePoint) {
+        let is_skipped = |name: &String| choice.skipped.iter().any(|(other, _)| other == name);
+        let mut readable: Vec<_> =
+            self.repositories.iter().filter(|(name, _)| !is_skipped(name)).collect();
+        readable.sort_by_key(|(name, _)| choice.name.as_ref() != Some(name));
+        let read = |store| timeout(REPOSITORY_TIMEOUT, choose(store, self.cluster.as_ref(), at));
+        let results = join_all(readable.iter().map(|(_, store)| read(store))).await;
+        // Only the exact point replaces an obstacle in the chosen repository.
+        let is_obstructed = !matches!(results.first(), Some(Ok(Ok(_))));
+        let mut found = Vec::new();
+        for ((name, _), result) in readable.into_iter().zip(results) {
+            match result {
+                Ok(Ok(Some(point))) if point.is_exact || !is_obstructed => {
+                    found.push((name.clone(), point));
+                }
+                Ok(_) => {}
+                Err(_) => choice.skipped.push((name.clone(), describe_timeout())),
+            }
+        }
+        let nearest =
+            found.iter().min_by_key(|(_, point)| Reverse((point.revision(), point.is_exact)));
+        let Some((name, nearest)) = nearest else { return };
+        choice.name = Some(name.clone());
+        if found.iter().any(|(_, other)| has_left(other, nearest)) {
+            choice.conflict = found.iter().map(describe_point).collect();
+        }
+    }
+
+    async fn compare_points(&self, at: &RestorePoint) -> RepositoryChoice {
+        let is_named = *at != RestorePoint::Latest;
         let read = |store| timeout(REPOSITORY_TIMEOUT, choose(store, self.cluster.as_ref(), at));
         let results = join_all(self.repositories.iter().map(|(_, store)| read(store))).await;
         let mut choice = RepositoryChoice::default();
@@ -58,16 +97,16 @@ impl Elsewhere {
                 false => has_left(other, most),
             };
             if found.iter().any(differs) {
-                let describe = |(name, point): &(String, ChosenPoint)| {
-                    let until = find_end(point);
-                    (name.clone(), format!("revision {} at {until:.0}", point.revision()))
-                };
-                choice.conflict = found.iter().map(describe).collect();
+                choice.conflict = found.iter().map(describe_point).collect();
             }
         }
         let most = most.map(|(name, _)| name.clone());
         RepositoryChoice { name: obstructed.or(most).or(choice.name), ..choice }
     }
+}
+
+fn describe_point((name, point): &(String, ChosenPoint)) -> (String, String) {
+    (name.clone(), format!("revision {} at {:.0}", point.revision(), find_end(point)))
 }
 
 /// Whether the cluster had `later` after it had `higher`, although that has a higher revision. It

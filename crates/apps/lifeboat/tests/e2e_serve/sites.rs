@@ -93,3 +93,29 @@ repositories: [{{name: near, url: FOLDER/near}}, {{name: far, url: FOLDER/far}}]
     let out = settings.path("out");
     run(&format!("restore --repo far --data-dir {}", text(&out))).done();
 }
+
+#[test]
+fn past_point_is_read_from_the_site_that_has_it() {
+    let cluster = Cluster::builder(Etcd::V3_7).security(Security::Plain).members(1).start();
+    let settings = Settings::new(&format!(
+        "clusters: [{{name: c, endpoints: ['{}'], repositories: [near, far], schedule: '@daily'}}]
+repositories: [{{name: near, url: FOLDER/near}}, {{name: far, url: FOLDER/far}}]",
+        cluster.client_url(0)
+    ));
+    let config = settings.file();
+    let run = |line: &str| lifeboat().run(line.split(' ').chain(["--config", text(&config)]));
+    cluster.put("key", "older");
+    run("backup").ok();
+    cluster.put("key", "wanted");
+    run("backup --repo far").ok();
+    let points =
+        [format!("revision:{}", cluster.revision()), format!("time:{}", jiff::Timestamp::now())];
+    cluster.put("key", "later");
+    run("backup").ok();
+
+    for point in points {
+        let read = run(&format!("inspect get key --at {point}")).ok();
+        assert!(read.stdout.contains("wanted"), "{read}");
+        read.stderr_has(&["using repository far"]);
+    }
+}
