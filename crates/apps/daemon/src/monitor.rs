@@ -31,6 +31,7 @@ impl Monitor {
             loop {
                 if hooks.wants_alarms() {
                     for message in open.update(board.list_protection(), clock.now()) {
+                        delivered.set(&delivered.get().with_unconfirmed(&open));
                         hooks.tell(&message);
                     }
                     if !hooks.has_pending_alarms() {

@@ -17,9 +17,10 @@ use std::{
 /// later one is news: the last working repository may have failed.
 const SAME_CAUSE_WITHIN: SignedDuration = SignedDuration::from_mins(10);
 
-/// When each open alarm started, by cluster and repository.
+/// When each open alarm started, by cluster and repository. One without a time may not have been
+/// delivered, so it is sent again, but its end is reported too.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(super) struct OpenAlarms(BTreeMap<String, BTreeMap<String, Timestamp>>);
+pub(super) struct OpenAlarms(BTreeMap<String, BTreeMap<String, Option<Timestamp>>>);
 
 impl OpenAlarms {
     /// Opens and closes alarms, and returns their messages.
@@ -37,6 +38,17 @@ impl OpenAlarms {
         let messages = subjects.filter_map(|places| self.update_subject(places, now)).collect();
         self.0.retain(|_, open| !open.is_empty());
         messages
+    }
+
+    /// Adds the alarms that are about to be sent.
+    pub(super) fn with_unconfirmed(mut self, current: &Self) -> Self {
+        for (cluster, open) in &current.0 {
+            let known = self.0.entry(cluster.clone()).or_default();
+            for repository in open.keys() {
+                known.entry(repository.clone()).or_default();
+            }
+        }
+        self
     }
 
     fn update_subject(
@@ -60,15 +72,15 @@ impl OpenAlarms {
                 ..HookMessage::new(HookEvent::Protected, cluster, now)
             });
         }
-        let last_start = places.iter().filter_map(|place| open.get(&place.repository)).max();
+        let last_start = places.iter().filter_map(|place| *open.get(&place.repository)?).max();
         let is_reported =
-            last_start.is_some_and(|last| now.duration_since(*last) < SAME_CAUSE_WITHIN);
+            last_start.is_some_and(|last| now.duration_since(last) < SAME_CAUSE_WITHIN);
         let mut new = Vec::new();
         for PlaceProtection { repository, protection, .. } in places {
             if let Protection::Lost(cause) = protection
-                && !open.contains_key(repository)
+                && open.get(repository).is_none_or(Option::is_none)
             {
-                open.insert(repository.clone(), now);
+                open.insert(repository.clone(), Some(now));
                 new.push((repository, cause));
             }
         }
@@ -174,6 +186,18 @@ mod tests {
             assert_eq!(sent, Vec::from_iter(expected), "minute {minute}");
         }
         assert_eq!(open, OpenAlarms::default());
+    }
+
+    #[test]
+    fn restart_during_delivery_repeats_the_alarm_or_ends_it() {
+        let now = Timestamp::UNIX_EPOCH;
+        let mut open = OpenAlarms::default();
+        open.update(look("-"), now);
+        let saved = OpenAlarms::default().with_unconfirmed(&open);
+        for (states, expected) in [("-", "unprotected"), ("+", "protected")] {
+            let messages = saved.clone().update(look(states), now);
+            assert_eq!(Vec::from_iter(messages.iter().map(|sent| sent.event)), [expected]);
+        }
     }
 
     #[test]
