@@ -4,6 +4,14 @@ use super::{Daemon, Settings, lifeboat, text};
 use age::secrecy::ExposeSecret;
 use testbed::{Cluster, Etcd, Security, distant_schedule};
 
+fn configure_without_history(cluster: &Cluster) -> Settings {
+    Settings::new(&format!(
+        "clusters: [{{name: c, endpoints: ['{}'], repositories: [near, far], schedule: '@daily'}}]
+repositories: [{{name: near, url: FOLDER/near}}, {{name: far, url: FOLDER/far}}]",
+        cluster.client_url(0)
+    ))
+}
+
 #[test]
 fn each_site_has_all_history_and_commands_need_no_repo() {
     let cluster = Cluster::builder(Etcd::V3_7).security(Security::Plain).members(1).start();
@@ -69,11 +77,7 @@ http: {{listen: '127.0.0.1:0'}}
 #[test]
 fn site_that_missed_a_rollback_is_not_chosen_for_its_higher_revision() {
     let mut cluster = Cluster::builder(Etcd::V3_7).security(Security::Plain).members(1).start();
-    let settings = Settings::new(&format!(
-        "clusters: [{{name: c, endpoints: ['{}'], repositories: [near, far], schedule: '@daily'}}]
-repositories: [{{name: near, url: FOLDER/near}}, {{name: far, url: FOLDER/far}}]",
-        cluster.client_url(0)
-    ));
+    let settings = configure_without_history(&cluster);
     let config = settings.file();
     let run = |line: &str| lifeboat().run(line.split(' ').chain(["--config", text(&config)]));
     cluster.put("key", "kept");
@@ -97,11 +101,7 @@ repositories: [{{name: near, url: FOLDER/near}}, {{name: far, url: FOLDER/far}}]
 #[test]
 fn past_point_is_read_from_the_site_that_has_it() {
     let cluster = Cluster::builder(Etcd::V3_7).security(Security::Plain).members(1).start();
-    let settings = Settings::new(&format!(
-        "clusters: [{{name: c, endpoints: ['{}'], repositories: [near, far], schedule: '@daily'}}]
-repositories: [{{name: near, url: FOLDER/near}}, {{name: far, url: FOLDER/far}}]",
-        cluster.client_url(0)
-    ));
+    let settings = configure_without_history(&cluster);
     let config = settings.file();
     let run = |line: &str| lifeboat().run(line.split(' ').chain(["--config", text(&config)]));
     cluster.put("key", "older");
