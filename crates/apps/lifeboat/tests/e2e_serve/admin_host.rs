@@ -77,14 +77,13 @@ hooks: [{{webhook-file: FOLDER/hook}}]
     {
         assert!(message.contains(part), "{message}");
     }
-    lifeboat().run(["status", "--repo", text(&host.path("all"))]).code_is(1);
+    // The writer may be frozen between a backup and the report of its limits.
+    lifeboat().run(["status", "--stale-after=15s", "--repo", text(&host.path("all"))]).code_is(1);
 
     // A restart neither repeats the alarm nor forgets it.
-    until(
-        "the stored alarm",
-        || admin.path("state/alarms.json").exists().then_some(()),
-        String::new,
-    );
+    let read_alarms = || std::fs::read_to_string(admin.path("state/alarms.json")).unwrap();
+    let is_confirmed = |json: &str| json.contains("all/site-a") && !json.contains("null");
+    until("the delivery to be stored", || is_confirmed(&read_alarms()).then_some(()), read_alarms);
     watcher.stop();
     let mut watcher = Daemon::start(&admin);
     watcher.wait_for_metric(r#"lifeboat_protected{cluster="etcd",repository="all/site-a"} 0"#);
