@@ -30,8 +30,11 @@ impl Monitor {
             let RunnerContext { board, clock, hooks, .. } = &*shared;
             loop {
                 if hooks.wants_alarms() {
-                    for message in open.update(board.list_protection(), clock.now()) {
+                    let messages = open.update(board.list_protection(), clock.now());
+                    if !messages.is_empty() {
                         delivered.set(&delivered.get().with_unconfirmed(&open));
+                    }
+                    for message in messages {
                         hooks.tell(&message);
                     }
                     if !hooks.has_pending_alarms() {

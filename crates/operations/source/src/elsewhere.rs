@@ -6,7 +6,6 @@ use codec::Identities;
 use data_dir::HistoryPoint;
 use etcd_live::one_line;
 use etcd_schema::ClusterId;
-
 use history::{ChosenPoint, HistoryAccess, HistoryError, RestorePoint, capture::list_spooled};
 use jiff::Timestamp;
 use repository::{ClusterName, Repository, history::SegmentName, listing::FindError};

@@ -7,7 +7,6 @@ use crate::{
     selection::remove_credentials,
     source_args::find_elsewhere,
 };
-
 use history::RestorePoint;
 use hosts::spec::ClusterSpec;
 use recover::{RecoveryPlan, select_cluster, select_point};
